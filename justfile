@@ -1,10 +1,10 @@
-# Thin names over tests/run. Nothing needs `just`.
+# Shortcuts for tests/run. `just` is optional.
 
-# List what there is.
+# List the recipes.
 default:
   @just --list
 
-# Everything a change must pass.
+# Run all checks that a change must pass.
 gate:
   .ci/run
 
@@ -20,19 +20,19 @@ step +names:
 fmt:
   cargo fmt --all
 
-# The quick look while editing.
+# Run fast checks while editing.
 check:
   cargo clippy --all-targets -- -D warnings
   cargo test --test architecture
 
-# Write expectations, schemas and the generated pages of the manual anew.
+# Regenerate expected test output, schemas and generated manual pages.
 update:
   UPDATE_EXPECT=1 cargo test --workspace
 
-# A cluster in one process, in the foreground.
+# Run a single-process cluster in the foreground.
 dev dir="target/dev":
   cargo run -- dev --dir {{dir}}
 
-# Figures, by hand.
+# Run a benchmark.
 bench name:
   cargo bench -- {{name}}

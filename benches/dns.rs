@@ -1,7 +1,8 @@
-//! Questions to the name server of a node, beside a bare loop that sends back as many bytes. Each
+//! Queries to a node's DNS server, compared with a bare loop that returns as many bytes. Each
 //! server is a separate process. Run with `cargo bench -- dns`.
 //!
-//! The rates need an idle machine; the processor time of an answer hardly depends on others.
+//! The rates require an idle machine; the CPU time per response is largely independent of other
+//! load.
 
 use std::{
     net::{Ipv4Addr, SocketAddr, UdpSocket},
@@ -21,7 +22,7 @@ use crate::common::{
     part::{Serving, serve},
 };
 
-/// Questions that wait for their answers at the same time.
+/// Concurrent in-flight queries.
 const TOGETHER: usize = 16;
 /// Pairs of runs, one run with each server.
 const PAIRS: usize = 5;
@@ -52,7 +53,7 @@ pub(crate) fn run() -> Result<()> {
 
 /// Measures both servers in turn, and prints their medians and the median ratios.
 fn compare(what: &str, question: &[u8], names: &Serving, echo: &Serving) -> Result<()> {
-    let answer = ask_once(names.address, question)?;
+    let answer = query_once(names.address, question)?;
     if answer.get(3).is_none_or(|flags| flags & 0xf != 0) || answer.get(7) == Some(&0) {
         return Err(format!("{what}: no answer").into());
     }
@@ -77,7 +78,7 @@ fn compare(what: &str, question: &[u8], names: &Serving, echo: &Serving) -> Resu
     Ok(())
 }
 
-/// Runs the name server or the bare loop.
+/// Runs the DNS server or the bare loop.
 pub(crate) async fn part(name: &str) -> Result<()> {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     if name == "echo" {
@@ -114,7 +115,7 @@ fn services() -> Result<Vec<Service>> {
     Ok((0..SERVICES).map(service).collect::<std::result::Result<_, _>>()?)
 }
 
-/// A question for the IPv4 addresses of a name.
+/// A query for the IPv4 addresses of a name.
 fn question(name: &str) -> Vec<u8> {
     let mut bytes = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
@@ -125,7 +126,7 @@ fn question(name: &str) -> Vec<u8> {
     bytes
 }
 
-fn ask_once(server: SocketAddr, question: &[u8]) -> Result<Vec<u8>> {
+fn query_once(server: SocketAddr, question: &[u8]) -> Result<Vec<u8>> {
     let (socket, mut buffer) = (socket(server)?, [0; 2048]);
     socket.send(question)?;
     let length = socket.recv(&mut buffer)?;
@@ -141,9 +142,9 @@ fn socket(server: SocketAddr) -> Result<UdpSocket> {
 
 /// The figures of one run.
 struct Rate {
-    /// Answers a second.
+    /// Responses per second.
     answers: f64,
-    /// Processor time of the server for one answer, in microseconds.
+    /// CPU time of the server for one response, in microseconds.
     cpu_us: f64,
 }
 

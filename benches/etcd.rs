@@ -99,8 +99,8 @@ impl Client {
     }
 }
 
-/// The member that takes writes. etcd's followers pass them on; the leader alone is asked, so that
-/// no side has a step more.
+/// The member that accepts writes. etcd's followers forward writes, but only the leader is used, so
+/// that neither side has an extra hop.
 async fn leader(members: [Member; 3]) -> Result<usize> {
     let deadline = Instant::now() + DEADLINE;
     while Instant::now() < deadline {

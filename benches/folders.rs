@@ -1,6 +1,6 @@
-//! A monorepo: a change in one of many folders, a new image in a thousand folders, and the first
-//! admission of 10,000 Deployments with their Services. Run with `cargo bench -- folders`, `bump`
-//! or `pairs`.
+//! A monorepo: a change in one of many directories, a new image in a thousand directories, and the
+//! first admission of 10,000 Deployments with their Services. Run with `cargo bench -- folders`,
+//! `bump` or `pairs`.
 
 use std::{path::Path, time::Instant};
 
@@ -9,11 +9,11 @@ use mainstay::{server::Server, state::View};
 
 use crate::common::{self, Result};
 
-/// The numbers of folders, each with one ConfigMap.
-const FOLDERS: [usize; 3] = [1_000, 10_000, 50_000];
+/// The numbers of directories, each with one ConfigMap.
+const DIRECTORY_COUNTS: [usize; 3] = [1_000, 10_000, 50_000];
 /// Pushes that are measured in each repository, after a first push that is not measured.
 const PUSHES: usize = 30;
-/// Folders that get a new image in one commit.
+/// Directories that get a new image in one commit.
 const BUMPED: usize = 1_000;
 /// How many commits with a new image are measured.
 const BUMPS: usize = 3;
@@ -24,7 +24,7 @@ pub(crate) fn run() -> Result<()> {
     common::title("folders: a change in one of many, to admitted");
     let runtime = tokio::runtime::Runtime::new()?;
     let mut medians = Vec::new();
-    for folders in FOLDERS {
+    for folders in DIRECTORY_COUNTS {
         let times = runtime.block_on(one_change(folders))?;
         let worst = times.iter().copied().fold(0.0, f64::max);
         let result = if worst < 1000.0 { "reached" } else { "NOT reached" };
@@ -114,7 +114,7 @@ async fn started(dir: &Path, repository: &Path) -> Result<Server> {
     common::server(&own, repository).await
 }
 
-/// The objects of a folder: an account, settings, a Service, and a Deployment without pods.
+/// The objects of a directory: an account, settings, a Service, and a Deployment without pods.
 fn app(i: usize, tag: usize) -> [(String, String); 2] {
     let settings = format!(
         "apiVersion: v1\nkind: ServiceAccount\nmetadata: {{name: app-{i:04}}}\n---\n\

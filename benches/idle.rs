@@ -1,5 +1,5 @@
-//! The cost of an idle server: resident memory, processor time and written bytes in ten seconds.
-//! Run with `cargo bench -- idle`.
+//! The cost of an idle server: resident memory, CPU time and written bytes in ten seconds. Run with
+//! `cargo bench -- idle`.
 
 use std::time::Duration;
 

@@ -29,13 +29,13 @@ use crate::common::{
     part::{Serving, serve},
 };
 
-/// Clients, each of which sends the next request as soon as it has an answer.
+/// Clients, each of which sends the next request as soon as it has a response.
 const CLIENTS: usize = 32;
 /// Pairs of runs, one run through each proxy.
 const PAIRS: usize = 21;
 /// How long a run takes.
 const RUN: Duration = Duration::from_secs(1);
-/// Bytes in the body of an answer.
+/// Bytes in the body of a response.
 const BODY_BYTES: usize = 1024;
 /// The file in which the proxy finds the address of the backend.
 const BACKEND: &str = "backend";

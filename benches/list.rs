@@ -12,7 +12,7 @@ use crate::{
 /// Lists that are requested at the same time.
 const AT_A_TIME: usize = 16;
 
-/// Pairs of sixteen lists and sixteen plain answers.
+/// Pairs of sixteen lists and sixteen plain responses.
 const PAIRS: usize = 7;
 
 pub(crate) fn run() -> Result<()> {
@@ -51,7 +51,7 @@ async fn measure(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The body of one answer.
+/// The body of one response.
 async fn body(client: &Client, path: &str) -> Result<Vec<u8>> {
     let mut connection = client.connect().await?;
     connection.get(path).await?;
@@ -71,8 +71,8 @@ async fn body(client: &Client, path: &str) -> Result<Vec<u8>> {
     }
 }
 
-/// Requests sixteen answers at the same time. Returns the milliseconds from the first byte of the
-/// requests to the last byte of the answers, and the number of bytes.
+/// Requests sixteen responses at the same time. Returns the milliseconds from the first byte of the
+/// requests to the last byte of the responses, and the number of bytes.
 async fn lists(client: &Client, path: &str) -> Result<(f64, usize)> {
     let mut connections = Vec::new();
     for _ in 0..AT_A_TIME {

@@ -59,7 +59,7 @@ impl StateMachine for Values {
     }
 }
 
-/// Runs a member. It follows the words `begin`, for a new cluster, and `add ID ADDRESS`.
+/// Runs a member. It accepts the commands `begin`, for a new cluster, and `add ID ADDRESS`.
 pub(crate) async fn part(dir: &Path) -> Result<()> {
     let known = std::fs::read_to_string(dir.join(PEER)).unwrap_or_default();
     let address = known.split(' ').nth(1).unwrap_or("127.0.0.1:0");

@@ -1,5 +1,5 @@
-//! One changed file among 10,000: the processor time from the fetch to the admitted commit, against
-//! `git diff-tree` on the two trees. Run with `cargo bench -- onefile`.
+//! One changed file among 10,000: the CPU time from the fetch to the admitted commit, against `git
+//! diff-tree` on the two trees. Run with `cargo bench -- onefile`.
 
 use std::{path::Path, process::Command, time::Instant};
 
@@ -56,7 +56,7 @@ async fn measure(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The processor time of one `git diff-tree`, including its start.
+/// The CPU time of one `git diff-tree`, including its start.
 fn diff_tree_ms(repository: &Path, from: &CommitId, to: &CommitId) -> Result<f64> {
     let line = format!(
         "for i in $(seq {GIT_RUNS}); do git diff-tree -r {from} {to} >/dev/null || exit 1; done; \

@@ -31,7 +31,7 @@ use tempfile::TempDir;
 use crate::common::{self, DEADLINE, Result, space::Space};
 
 /// How often each path is measured, and for how long. Single runs differ by half on a machine with
-/// neighbours.
+/// neighbors.
 const PAIRS: usize = 21;
 const RUN: Duration = Duration::from_millis(700);
 

@@ -160,14 +160,14 @@ impl Log {
     /// Runs rounds of the controllers until they plan no more commands; returns the time that the
     /// controllers took.
     fn settle(&mut self, work_queue: &mut WorkQueue) -> Duration {
-        let (last_heard, timing, survivors) =
+        let (last_contacts, timing, survivors) =
             (BTreeMap::new(), Timing::default(), Survivors::default());
         let (pool, unheard) = (Pool::default(), BTreeSet::new());
         let mut spent = Duration::ZERO;
         loop {
             let inputs = Inputs {
                 now: NOW,
-                last_heard: &last_heard,
+                last_contacts: &last_contacts,
                 unheard: &unheard,
                 witnesses: &Default::default(),
                 leads_since: NOW,

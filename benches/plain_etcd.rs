@@ -31,7 +31,7 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// Starts so many members; they keep their data in `dir`.
+    /// Starts this many members; they keep their data in `dir`.
     pub(crate) fn start(program: &Path, dir: &Path, count: usize) -> Result<Self> {
         let free = || Ok(StdListener::bind("127.0.0.1:0")?.local_addr()?);
         let addresses = (0..count).map(|_| free()).collect::<Result<Vec<_>>>()?;
@@ -102,7 +102,7 @@ pub(crate) async fn put(client: &mut Client, key: &[u8], value: &[u8]) -> Result
     call(client, "Put", &[key, value]).await.map(drop)
 }
 
-/// Reads a value as it is in a majority of the members.
+/// Reads a value with a quorum read.
 pub(crate) async fn get(client: &mut Client, key: &[u8]) -> Result<Bytes> {
     call(client, "Range", &[key]).await
 }

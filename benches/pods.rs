@@ -28,7 +28,7 @@ use serde_json::json;
 /// Pods that start together.
 const PODS: usize = 20;
 
-/// Pairs of the two sides; each side takes some ten seconds of two busy processors.
+/// Pairs of the two sides; each side takes some ten seconds of two busy CPUs.
 const PAIRS: usize = 3;
 
 /// Pairs of the two sides of `start`, each of which takes less than a second.
@@ -197,7 +197,7 @@ async fn raw(docker: &Docker) -> Result<f64> {
     Ok(took)
 }
 
-/// Makes a sandbox and a container in it, as the agent does.
+/// Creates a sandbox and a container in it, as the agent does.
 async fn raw_pod(docker: &Docker) -> Result<[String; 2]> {
     let words = |words: &[&str]| Some(words.iter().map(|word| (*word).to_owned()).collect());
     let sandbox = ContainerCreateBody {

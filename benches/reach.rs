@@ -34,16 +34,17 @@ const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/lab/endpointslices";
 
 pub(crate) fn run() -> Result<()> {
     common::title(&format!("reach: one endpoint, from {} nodes", NODES.len()));
-    CASES.into_iter().try_for_each(run_case)
+    CASES.into_iter().try_for_each(|(proxy, services)| run_case(proxy, services))
 }
 
-fn run_case(case @ (proxy, services): (&str, usize)) -> Result<()> {
+fn run_case(proxy: &str, services: usize) -> Result<()> {
     let Some(w) = World::up("reach", 2) else { return Ok(()) };
     w.servers(1, CALM);
     w.healthy(1, &w.push(&[("lab.yaml", LAB)], "A namespace"));
     // A thread of its own goes from network to network.
-    let times =
-        thread::scope(|scope| scope.spawn(|| measure(&w, case).map_err(|e| e.to_string())).join());
+    let times = thread::scope(|scope| {
+        scope.spawn(|| measure(&w, proxy, services).map_err(|e| e.to_string())).join()
+    });
     let mut times = times.map_err(|_| "the measurement panicked")??;
     times.sort_by(f64::total_cmp);
     let (median, p99) = (common::median(&times), times[times.len() * 99 / 100 - 1]);
@@ -53,11 +54,16 @@ fn run_case(case @ (proxy, services): (&str, usize)) -> Result<()> {
     Ok(())
 }
 
-fn measure(w: &World, (proxy, services): (&str, usize)) -> Result<Vec<f64>> {
+fn measure(w: &World, proxy: &str, services: usize) -> Result<Vec<f64>> {
     let client = Client::new(w);
-    let write = |request: (&str, &str), object: &Value| match client.ask(1, request, Some(object)) {
+    let write = |method: &str, path: &str, object: &Value| match client.ask(
+        1,
+        method,
+        path,
+        Some(object),
+    ) {
         Some((200 | 201, _)) => Ok(()),
-        other => Err(format!("{request:?}: {other:?}")),
+        other => Err(format!("({method:?}, {path:?}): {other:?}")),
     };
     for port in PORTS {
         let listener = TcpListener::bind((World::address(254), port))?;
@@ -70,8 +76,8 @@ fn measure(w: &World, (proxy, services): (&str, usize)) -> Result<Vec<f64>> {
             "apiVersion": "v1", "kind": "Service", "metadata": {"name": format!("s{number}")},
             "spec": {"clusterIP": (number == 0).then_some(SERVICE.0), "ports": [{"port": SERVICE.1}]},
         });
-        write(("POST", "/api/v1/namespaces/lab/services"), &service)?;
-        write(("POST", SLICES), &slice(number, PORTS[1]))?;
+        write("POST", "/api/v1/namespaces/lab/services", &service)?;
+        write("POST", SLICES, &slice(number, PORTS[1]))?;
     }
     w.agents_with(&NODES, &format!("network: {{proxy: {proxy}}}\n"));
     reached(w, PORTS[1])?;
@@ -79,7 +85,7 @@ fn measure(w: &World, (proxy, services): (&str, usize)) -> Result<Vec<f64>> {
     for port in PORTS.into_iter().cycle().take(CHANGES) {
         thread::sleep(Duration::from_millis(rand::random_range(0..PAUSE_MS_MAX)));
         let begun = Instant::now();
-        write(("PUT", &format!("{SLICES}/s0")), &slice(0, port))?;
+        write("PUT", &format!("{SLICES}/s0"), &slice(0, port))?;
         reached(w, port)?;
         times.push(common::ms(begun.elapsed()));
     }

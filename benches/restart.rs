@@ -68,7 +68,8 @@ fn map(number: usize) -> Value {
     map
 }
 
-/// A server that keeps its folder. It serves once it has its objects, and follows the word `fill`.
+/// A server that keeps its directory. It serves once its objects are loaded, and accepts the
+/// command `fill`.
 pub(crate) async fn part(dir: &Path) -> Result<()> {
     let repository = dir.join("repo.git");
     let is_new = !repository.exists();

@@ -160,12 +160,12 @@ fn facts(mode: ProxyMode) -> Result<Facts<IpAddr>> {
     })
 }
 
-/// The rules for so many Services.
+/// The rules for this many Services.
 fn program(mode: ProxyMode, count: usize) -> Result<Program> {
     Ok(Renderer::default().render(&facts(mode)?, &Services::of(&objects(count)?)))
 }
 
-/// So many Services with their EndpointSlices.
+/// This many Services with their EndpointSlices.
 fn objects(count: usize) -> Result<Objects> {
     let service = |number: usize| {
         Ok(Object::from_value(&json!({
@@ -210,8 +210,8 @@ impl Cluster {
             let (begun, reset) = (Instant::now(), linger { l_onoff: 1, l_linger: 0 });
             for _ in 0..CONNECTIONS {
                 let stream = TcpStream::connect(to)?;
-                // A connection that is closed in order keeps its port for a minute, and later ones
-                // meet it.
+                // A gracefully closed connection keeps its port for a minute, and later connections
+                // collide with it.
                 setsockopt(&stream, Linger, &reset)?;
                 let accepted = listener.accept()?;
                 drop((stream, accepted));

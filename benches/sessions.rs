@@ -1,4 +1,4 @@
-//! The time that a leader needs to find out what 100 agents have to hear of one change, among 1,000
+//! The time a leader needs to compute the updates for 100 agents after one change, among 1,000
 //! Services with two endpoints each, in memory. Run with `cargo bench -- sessions`.
 
 use std::time::Instant;
@@ -30,14 +30,14 @@ pub(crate) fn run() -> Result<()> {
     log.put((0..AGENTS * PODS_OF_AGENT).map(|number| pod(number, 1)))?;
     let sessions = (0..AGENTS).map(|number| SentState::nothing(NodeName::new(&node(number))));
     let mut sessions: Vec<SentState> = sessions.collect();
-    let mut hear = |log: &Log| -> usize {
+    let mut record_message = |log: &Log| -> usize {
         let heard = |session: &mut SentState| {
             let updates = session.update(log.view(), Revision(u64::MAX), NOW);
             usize::from(!updates.is_empty())
         };
         sessions.iter_mut().map(heard).sum()
     };
-    hear(&log);
+    record_message(&log);
     let mut times = Vec::new();
     for round in 0..TIMES {
         let (mut spent, mut heard) = (0.0, 0);
@@ -47,7 +47,7 @@ pub(crate) fn run() -> Result<()> {
                 if number % 2 == 0 { slice(number, version) } else { pod(number, version) };
             log.put([changed].into_iter())?;
             let begun = Instant::now();
-            heard += hear(&log);
+            heard += record_message(&log);
             spent += begun.elapsed().as_secs_f64() * 1000.0;
         }
         // Every agent needs an endpoint, and one agent needs a pod.

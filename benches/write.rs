@@ -1,6 +1,6 @@
 //! The time until a write through the API to an object that Git owns is admitted, against a `git
-//! push` of the same change. Also the processor time for committing a large
-//! CustomResourceDefinition. Run with `cargo bench -- write`.
+//! push` of the same change. Also the CPU time for committing a large CustomResourceDefinition. Run
+//! with `cargo bench -- write`.
 
 use std::{path::Path, process::Command, time::Instant};
 

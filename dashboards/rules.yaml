@@ -6,111 +6,111 @@ groups:
         expr: max(mainstay_commit_state{state="Refused"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: The newest commit was refused; the one before it runs on
-          description: "`mainstay status` names file, line and field of each problem."
+          summary: The latest commit was rejected; the last good commit stays applied
+          description: "`mainstay status` shows the file, line and field of each problem."
       - alert: MainstayCommitDegraded
         expr: max(mainstay_commit_state{state="Degraded"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The newest commit is degraded; it runs, or its rollout failed and it is held
-          description: "`mainstay status` and `mainstay why <object>` say what ails."
+          summary: The latest commit is degraded; it is still applied, or it is held after a failed rollout
+          description: "Run `mainstay status` and `mainstay why <object>` to find the cause."
       - alert: MainstayCommitHeld
         expr: max(mainstay_commit_state{state="Held"}) == 1
         labels: { severity: info }
         annotations:
-          summary: A freeze holds the newest commit; the one before it runs on
-          description: "`mainstay status` says until when and why; `mainstay thaw` ends it."
-      # The last values count, so that an outage of the servers neither ends nor raises this alert.
+          summary: The latest commit is blocked by a freeze; the last good commit stays applied
+          description: "`mainstay status` shows the freeze's reason and end time; `mainstay thaw` lifts it."
+      # Uses the last known values, so that a server outage neither resolves nor fires this alert.
       - alert: MainstayCommitReverted
         expr: >-
           sum(max by (reason) (last_over_time(mainstay_reverts_total[1h])))
           > (sum(max by (reason) (last_over_time(mainstay_reverts_total[1d] offset 1h))) or vector(0))
         labels: { severity: warning }
         annotations:
-          summary: The rollout of a commit failed in the last hour, and the cluster went back
-          description: "`mainstay history` names it; the revert on the branch says why."
+          summary: A commit was rolled back in the last hour because its rollout failed
+          description: "`mainstay history` shows the commit; the revert commit on the branch gives the reason."
       - alert: MainstaySourceNotReady
         expr: min by (source) (mainstay_source_ready) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The source {{ $labels.source }} does not answer; the cluster goes on with the last good commit"
+          summary: "Source {{ $labels.source }} is unreachable; the last good commit stays applied"
       - alert: MainstayCommitsNotPushed
         expr: max by (source) (mainstay_source_unpushed_commits) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The source {{ $labels.source }} runs commits that are not on its branch"
-          description: "A cluster that is rebuilt from the clone would lack them. `mainstay status` says why they are not pushed."
+          summary: "Source {{ $labels.source }} has applied commits that are not pushed to its branch"
+          description: "A cluster rebuilt from the repository would be missing these commits. `mainstay status` shows why they are not pushed."
       - alert: MainstayNoLeader
         expr: sum(mainstay_raft_leader) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: No server leads; nothing new is admitted or scheduled, what runs goes on
+          summary: The cluster has no leader; pods keep running, but no commits are applied and no pods are scheduled
       - alert: MainstayNoServerMayBeLost
         expr: max(mainstay_raft_losses_tolerated) == 0 and max(mainstay_raft_members{role="voter"}) > 1
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: If one more server is lost, nothing can be written any more; what runs would go on
+          summary: One more server failure would lose quorum and block all writes; pods would keep running
           description: >-
-            `mainstay server list` says which does not answer. Start it, or let a new one join from its address;
-            `mainstay server remove` takes out one that does not come back.
+            `mainstay server list` shows which server is unreachable. Start it, or join a new server from its address.
+            Use `mainstay server remove` to remove a server that is permanently lost.
       - alert: MainstayDiskFull
         expr: max by (instance) (mainstay_raft_storage_full) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The disk of the server {{ $labels.instance }} is full; it leads no more, and counts as lost"
-          description: Free space in its data folder; it goes on by itself.
+          summary: "The disk of server {{ $labels.instance }} is full; it cannot be the leader and is considered unavailable"
+          description: Free up space in its data directory. The server recovers automatically.
       - alert: MainstayDiskSlow
         expr: max by (instance) (mainstay_raft_disk_slow) == 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of the server {{ $labels.instance }} is slow; another server leads if one has a quicker disk"
-          description: Half of its fsyncs take 0.3 s or more. Look for what else writes there, or for a disk that fails.
+          summary: "The disk of server {{ $labels.instance }} is slow; leadership moves to a server with a faster disk, if there is one"
+          description: Half of its fsyncs take 0.3 s or more. Check for other processes writing to the disk, or for a failing disk.
       - alert: MainstayStateNearlyFull
         expr: max(mainstay_state_bytes) > 0.8 * min(mainstay_state_quota_bytes)
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: The objects of the cluster have 80 % of the size that they may have; then nothing new is stored
-          description: "`sort_desc(max by (kind) (mainstay_objects))` says which are many. Delete what is not needed."
+          summary: Cluster state exceeds 80% of its storage quota; at the quota, nothing new can be stored
+          description: "`sort_desc(max by (kind) (mainstay_objects))` shows the object count by kind. Delete objects that you do not need."
       - alert: MainstayObjectTooLarge
         expr: max(mainstay_driver_oversized_objects) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A controller cannot update an object, because the change exceeds the size of a log entry
-          description: "`kubectl get events -A --field-selector reason=TooLarge` names the object. Make it smaller."
+          summary: A controller cannot update an object, because the change exceeds the maximum size of a Raft log entry
+          description: "`kubectl get events -A --field-selector reason=TooLarge` shows the object. Reduce its size."
       - alert: MainstaySettingsMismatch
         expr: max by (instance, setting) (mainstay_settings_mismatch) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The setting {{ $labels.setting }} of the server {{ $labels.instance }} differs from the cluster's"
-          description: "`kubectl get events -A --field-selector reason=SettingsMismatch` and the server's log say what to do."
+          summary: "Setting {{ $labels.setting }} on server {{ $labels.instance }} differs from the cluster's"
+          description: "`kubectl get events -A --field-selector reason=SettingsMismatch` and the server's log show how to fix it."
       - alert: MainstayAuditEventsLost
         expr: sum by (instance) (increase(apiserver_audit_error_total[15m])) > 0
         labels: { severity: critical }
         annotations:
-          summary: "The audit log of {{ $labels.instance }} has gaps; is its disk full or slow?"
+          summary: "The audit log of {{ $labels.instance }} is missing events; check whether its disk is full or slow"
       - alert: MainstayStatusNotWritten
         expr: max(mainstay_export_outbox_items) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Status has waited for ten minutes to be written to Git
+          summary: Status updates have been waiting to be written to Git for 10 minutes
       - alert: MainstayNoticesNotTaken
         expr: sum(increase(mainstay_notify_deliveries_total{result=~"failed|dropped"}[15m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A Git host or chat does not take what it is to be told of commits
-          description: "The leader's log names the receiver and says why (`notice not taken`)."
+          summary: Commit notifications to a Git host or chat service are failing
+          description: "The leader's log shows the receiver and the error (`notice not taken`)."
       - alert: MainstayNodeNotReady
         expr: max by (node) (kube_node_status_condition{condition="Ready",status="true"}) == 0
         for: 2m
@@ -122,14 +122,14 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The container engine of {{ $labels.instance }} does not answer; its containers run on"
+          summary: "The container runtime on {{ $labels.instance }} is not responding; its containers keep running"
       - alert: MainstayConnectionTableNearlyFull
         expr: mainstay_agent_conntrack_entries / (mainstay_agent_conntrack_limit != 0) > 0.8
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} will soon drop new connections"
-          description: Raise `net.netfilter.nf_conntrack_max` there.
+          summary: "The conntrack table of {{ $labels.instance }} is nearly full; new connections will soon be dropped"
+          description: Increase `net.netfilter.nf_conntrack_max` on that node.
       - alert: MainstayDeploymentUnavailable
         expr: >-
           max by (namespace, deployment) (kube_deployment_status_replicas_available)
@@ -137,14 +137,14 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.deployment }} has fewer available pods than it should"
+          summary: "Deployment {{ $labels.namespace }}/{{ $labels.deployment }} has fewer available pods than desired"
       - alert: MainstayContainerRestarts
         expr: >-
           max by (namespace, pod, container)
           (increase(kube_pod_container_status_restarts_total[15m])) > 3
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.pod }} ({{ $labels.container }}) is started again and again"
+          summary: "{{ $labels.namespace }}/{{ $labels.pod }} ({{ $labels.container }}) is restarting frequently"
   - name: mainstay-machines
     rules:
       - alert: MainstayAllServersDown
@@ -152,21 +152,21 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No server answers Prometheus; pods keep running, but nothing is admitted or scheduled
+          summary: Prometheus cannot reach any server; pods keep running, but no commits are applied and no pods are scheduled
           description: Start the servers. Until then, the alerts about commits, workloads and nodes have no data.
       - alert: MainstayAgentDisconnected
         expr: mainstay_agent_session_up == 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "The agent {{ $labels.instance }} reaches no server"
+          summary: "Agent {{ $labels.instance }} cannot reach any server"
       - alert: MainstayNodePressure
         expr: >-
           max by (node, condition)
           (kube_node_status_condition{condition=~"DiskPressure|MemoryPressure|PIDPressure",status="true"}) == 1
         labels: { severity: critical }
         annotations:
-          summary: "Node {{ $labels.node }} has {{ $labels.condition }} and evicts pods"
+          summary: "Node {{ $labels.node }} has {{ $labels.condition }} and is evicting pods"
       # By default, a node evicts pods below 10 % (nodefs) and 15 % (imagefs).
       - alert: MainstayNodeDiskFillingUp
         expr: >-
@@ -180,7 +180,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The {{ $labels.disk }} of {{ $labels.instance }} is filling up; the node will evict pods"
-          description: Less than 20 % is free, or less than 10 % will be in four hours.
+          description: Less than 20% is free, or less than 10% is predicted to be free in four hours.
       - alert: MainstayServerDiskFillingUp
         expr: >-
           max by (instance) (
@@ -190,8 +190,8 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of the server {{ $labels.instance }} is filling up"
-          description: Less than 1 GiB is free, or nothing will be in four hours.
+          summary: "The disk of server {{ $labels.instance }} is filling up"
+          description: Less than 1 GiB is free, or it is predicted to be full in four hours.
   - name: mainstay-workloads
     rules:
       - alert: MainstayWorkloadDown
@@ -199,8 +199,8 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} has fewer available pods than it needs"
-          description: "`mainstay status` names the reason of its pod."
+          summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} has fewer available pods than required"
+          description: "`mainstay status` shows why its pod is unavailable."
       - alert: MainstayStatefulSetUnavailable
         expr: >-
           max by (namespace, statefulset) (kube_statefulset_status_replicas_available)
@@ -208,7 +208,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "StatefulSet {{ $labels.namespace }}/{{ $labels.statefulset }} has fewer available pods than it should"
+          summary: "StatefulSet {{ $labels.namespace }}/{{ $labels.statefulset }} has fewer available pods than desired"
       - alert: MainstayDaemonSetUnavailable
         expr: >-
           max by (namespace, daemonset) (kube_daemonset_status_number_available)
@@ -216,7 +216,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "DaemonSet {{ $labels.namespace }}/{{ $labels.daemonset }} lacks an available pod on some nodes"
+          summary: "DaemonSet {{ $labels.namespace }}/{{ $labels.daemonset }} has no available pod on some nodes"
       - alert: MainstayJobFailed
         expr: >-
           max by (namespace, job_name) (kube_job_failed{condition="true"}) == 1
@@ -224,19 +224,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Job {{ $labels.namespace }}/{{ $labels.job_name }} has failed"
-          description: The alert ends when the Job is deleted or replaced.
+          description: The alert resolves when the Job is deleted or replaced.
       - alert: MainstayCronJobFailed
         expr: max by (namespace, name) (mainstay_object_unhealthy{kind="CronJob"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "CronJob {{ $labels.namespace }}/{{ $labels.name }} has not succeeded since a run failed"
+          summary: "CronJob {{ $labels.namespace }}/{{ $labels.name }} has not succeeded since its last failed run"
       - alert: MainstayClaimLost
         expr: >-
           max by (namespace, persistentvolumeclaim)
           (kube_persistentvolumeclaim_status_phase{phase="Lost"}) == 1
         labels: { severity: critical }
         annotations:
-          summary: "The claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has lost its volume"
+          summary: "PVC {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has lost its volume"
       - alert: MainstayClaimPending
         expr: >-
           max by (namespace, persistentvolumeclaim)
@@ -244,8 +244,8 @@ groups:
         for: 15m
         labels: { severity: info }
         annotations:
-          summary: "The claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has no volume"
-          description: Its events say why. A claim of the class `local` waits until a pod uses it.
+          summary: "PVC {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is not bound to a volume"
+          description: Check its events for the reason. A PVC of the storage class `local` stays pending until a pod uses it.
       - alert: MainstayClaimFillingUp
         expr: >-
           max by (namespace, persistentvolumeclaim) (
@@ -256,8 +256,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is filling up"
-          description: Less than 10 % is free, or nothing will be in four hours.
+          summary: "PVC {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is filling up"
+          description: Less than 10% is free, or it is predicted to be full in four hours.
       - alert: MainstayRouteUnhealthy
         expr: >-
           max by (kind, namespace, name)
@@ -265,5 +265,5 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} lacks a backend, an address or a usable certificate"
-          description: "`mainstay status` says which."
+          summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} is missing a backend, an address or a usable certificate"
+          description: "Run `mainstay status` for details."

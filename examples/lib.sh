@@ -1,13 +1,13 @@
-# What the stories share: words, a cluster of their own, a clone of its repository. Sourced by
-# <story>/run, which says what it shows.
+# Shared by the examples: output helpers, a dedicated cluster and a clone of its repository. Sourced
+# by <example>/run.
 # shellcheck shell=bash
 set -euo pipefail
 
-# Longest to wait for anything: seconds, on a busy machine tens of seconds.
+# Timeout for every wait. A wait takes seconds, or tens of seconds on a busy host.
 readonly WAIT_SECONDS_MAX=180
-# The same page as the quickstart's: `/` says which version answers, BROKEN=1 is never ready.
+# The same page as the quickstart's: `/` returns the version, BROKEN=1 is never ready.
 readonly IMAGE=mainstay-quickstart/web:1
-# What the story about hooks runs.
+# The image for the hooks example.
 readonly MIGRATION=mainstay-examples/migrate:1
 
 examples=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -17,7 +17,7 @@ dir=${HOME:-/root}/.mainstay-examples
 mainstay=${MAINSTAY:-}
 export PATH="$PATH:/usr/sbin:/sbin"
 
-# --- words -----------------------------------------------------------------------------------
+# --- output ----------------------------------------------------------------------------------
 
 if [ -t 1 ]; then bold=$'\e[1m' plain=$'\e[0m'; else bold='' plain=''; fi
 
@@ -29,7 +29,7 @@ fail() {
   exit 1
 }
 
-# shows TEXT COMMAND...: runs it, shows what it says, and fails unless the text is in there.
+# shows TEXT COMMAND...: runs the command, prints its output, and fails unless it contains the text.
 shows() {
   local text=$1 said
   shift
@@ -38,7 +38,7 @@ shows() {
   [[ $said == *"$text"* ]] || fail "nothing says \"$text\": $*"
 }
 
-# soon COMMAND...: tries until it succeeds.
+# soon COMMAND...: retries until it succeeds.
 soon() {
   local deadline=$((SECONDS + WAIT_SECONDS_MAX))
   until "$@" >/dev/null 2>&1; do
@@ -47,7 +47,7 @@ soon() {
   done
 }
 
-# says TEXT COMMAND...: whether the text is in what it says.
+# says TEXT COMMAND...: whether the command's output contains the text.
 says() {
   local text=$1
   shift
@@ -67,7 +67,7 @@ in_git() {
     git -c user.name=Ann -c user.email=ann@example.org -c core.hooksPath=/dev/null -C "$site" "$@"
 }
 
-# Finds mainstay; builds it when nobody has.
+# Finds the mainstay binary, or builds it.
 find_mainstay() {
   local built
   for built in "$mainstay" "$target/release/mainstay" "$target/debug/mainstay"; do
@@ -79,7 +79,7 @@ find_mainstay() {
   mainstay=$target/debug/mainstay
 }
 
-# make_program SOURCE IMAGE: one static program, so that its image holds nothing else and nothing is
+# make_program SOURCE IMAGE: one static binary, so that its image contains nothing else and nothing is
 # pulled.
 make_program() {
   docker image inspect "$2" >/dev/null 2>&1 && return
@@ -103,8 +103,8 @@ clean_up() {
   exit 0
 }
 
-# begin "$@": reads the arguments, starts the cluster that all stories share (or finds it running)
-# and clones its repository. The story's own folder in it is empty then.
+# begin "$@": reads the arguments, starts the cluster that all examples share (or finds it running)
+# and clones its repository. The example's directory in the clone starts empty.
 begin() {
   local clean=false tool
   while [ "$#" -gt 0 ]; do
@@ -138,7 +138,7 @@ begin() {
   git clone -q "$dir/repo.git" "$site" 2>/dev/null
   in_git checkout -q -B main
   ! in_git rev-parse -q --verify origin/main >/dev/null || in_git reset -q --hard origin/main
-  # What no story takes out: a commit without any object is refused.
+  # No example deletes this object, because a commit without any objects is rejected.
   [ -e "$site/stories.yaml" ] ||
     printf '{apiVersion: v1, kind: ConfigMap, metadata: {name: stories}}\n' >"$site/stories.yaml"
   if [ -e "$site/$story" ]; then
@@ -149,29 +149,29 @@ begin() {
   mkdir -p "$site/$story"
 }
 
-# commit SUBJECT [TRAILER]: commits what is there and pushes it; leaves its id in `id`.
+# commit SUBJECT [TRAILER]: commits all changes and pushes it; leaves its id in `id`.
 commit() {
   in_git add -A
   in_git commit -q --allow-empty -m "$1" ${2:+-m "$2"}
   push main
 }
 
-# push BRANCH: what the cluster says of it comes back with it.
+# push BRANCH: pushes and prints the cluster's response.
 push() {
   in_git push -q origin "HEAD:refs/heads/$1" 2>&1 | sed 's/^remote: //; s/ *$//' | show
   id=$(in_git rev-parse HEAD)
   say "git push: $(in_git log -1 --format='%h %an: %s')"
 }
 
-# Waits until the newest commit of the clone runs, and everything in it.
+# Waits until the clone's latest commit is healthy.
 healthy() { ms wait --commit "$(in_git rev-parse HEAD)" --timeout "${WAIT_SECONDS_MAX}s" | show; }
 
 pull() { in_git pull -q --ff-only origin main; }
 
-# web VERSION [BROKEN]: the page of the story, as manifests.
+# web VERSION [BROKEN]: prints the manifests of the example's web page.
 web() {
   cat <<YAML
-# The page of this story.
+# The web page of this example.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -192,7 +192,7 @@ spec:
             - {name: VERSION, value: "$1"}
             - {name: BROKEN, value: "${2:-0}"}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            # Another page each time: what failed once is not run again.
+            # Unique per run, because content that failed once is not applied again.
             - {name: STORY, value: "$$"}
           readinessProbe:
             httpGet: {path: /ready, port: 8080}
@@ -209,25 +209,25 @@ spec:
 YAML
 }
 
-# of_pod FIELD: a field of the metadata of the page's pod. One of an earlier run may still be ending.
+# of_pod FIELD: a field of the metadata of the page's pod. A pod from an earlier run may still be terminating.
 of_pod() {
   kubectl get pods -l "app=$story" \
     -o "go-template={{range .items}}{{if not .metadata.deletionTimestamp}}{{.metadata.$1}}{{end}}{{end}}"
 }
 
-# page: what the page says now, through the Service's address.
+# page: fetches the page through the Service's address.
 page() {
   curl -sS --max-time 5 "http://$(kubectl get service "$story" -o 'jsonpath={.spec.clusterIP}')"
 }
 
-# answers VERSION: waits until the page says nothing but that version. The pods of the one before may
-# answer for a tenth of a second after their commit is healthy.
+# answers VERSION: waits until the page returns only that version. Pods of the previous version may
+# respond for a tenth of a second after their commit is healthy.
 answers() {
   soon steadily "version $1 "
   shows "version $1 " page
 }
 
-# steadily TEXT: whether the page says it for half a second.
+# steadily TEXT: whether the page contains the text for half a second.
 steadily() {
   local _
   for _ in {1..10}; do

@@ -1,9 +1,9 @@
-//! mainstay runs a cluster of machines from a Git repository: *the cluster stays what main says*.
+//! mainstay runs a cluster from a Git repository and keeps it in sync with the main branch.
 //!
-//! Each crate is a package under `crates/`, and its manifest names the crates that it may use. This
-//! crate gathers the crates under one name, in the order of the data flow, for the subcommands and
-//! for tests of the whole system. Pure crates decide (values in, values out); I/O crates carry
-//! values between the pure crates and the world.
+//! Each crate is a package under `crates/`, and its manifest lists the crates that it may use. This
+//! crate re-exports them under one name, in data flow order, for the subcommands and system tests.
+//! Pure crates make decisions (values in, values out); I/O crates move values between the pure
+//! crates and the outside world.
 
 pub use model;
 

@@ -1,4 +1,4 @@
-//! A client that costs little: it writes requests as text and counts the bytes of the answers.
+//! A lightweight client that writes requests as text and counts response bytes.
 
 use std::{net::SocketAddr, path::Path, sync::Arc};
 
@@ -16,7 +16,7 @@ use mainstay::{
     server::PKI,
 };
 
-/// Most bytes of one read.
+/// Maximum bytes of one read.
 const READ_BYTES: usize = 64 << 10;
 
 /// A client with the administrator's certificate.
@@ -26,7 +26,7 @@ pub(crate) struct Client {
     address: SocketAddr,
 }
 
-/// A connection, and the bytes that were read from it already and belong to the next answer.
+/// A connection, and the bytes that were read from it already and belong to the next response.
 pub(crate) struct Connection {
     stream: TlsStream<TcpStream>,
     read: Vec<u8>,
@@ -94,7 +94,7 @@ impl Connection {
         }
     }
 
-    /// Sends a JSON body and returns the body of the answer: both have a length.
+    /// Sends a JSON body and returns the body of the response: both have a length.
     pub(crate) async fn put(&mut self, path: &str, body: &[u8]) -> Result<Vec<u8>> {
         self.send_json("PUT", path, body).await
     }

@@ -118,13 +118,12 @@ pub(crate) fn memory_of(process: &str, field: &str) -> f64 {
     kib.unwrap_or(f64::NAN) / 1024.0
 }
 
-/// Processor time of all running threads, in milliseconds. Exact, but without threads that have
-/// ended.
+/// CPU time of all running threads, in milliseconds. Exact, but without threads that have ended.
 pub(crate) fn cpu_ms() -> f64 {
     cpu_ms_of("self")
 }
 
-/// The processor time of another process, as in [`cpu_ms`].
+/// The CPU time of another process, as in [`cpu_ms`].
 pub(crate) fn cpu_ms_of(process: &str) -> f64 {
     let tasks = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
     let of = |task: fs::DirEntry| {
@@ -141,13 +140,13 @@ pub(crate) const OBJECTS: usize = 10_000;
 pub(crate) const CLIENTS: usize = 64;
 pub(crate) const WRITES: usize = 100;
 
-/// Makes a bare repository with one file for each of [`OBJECTS`] small objects, a hundred to a
-/// folder: half ConfigMaps, a quarter Services, a quarter Deployments without pods.
+/// Creates a bare repository with one file for each of [`OBJECTS`] small objects, a hundred to a
+/// directory: half ConfigMaps, a quarter Services, a quarter Deployments without pods.
 pub(crate) fn repository(path: &Path) -> Result<CommitId> {
     repository_of(path, (0..OBJECTS).map(|i| (file(i), object(i, "first"))))
 }
 
-/// Makes a bare repository with these files.
+/// Creates a bare repository with these files.
 pub(crate) fn repository_of(
     path: &Path,
     files: impl Iterator<Item = (String, String)>,

@@ -44,7 +44,7 @@ impl Serving {
         super::memory_of(&self.child.id().to_string(), field)
     }
 
-    /// The processor time that the part has used.
+    /// The CPU time that the part has used.
     pub(crate) fn cpu_ms(&self) -> f64 {
         super::cpu_ms_of(&self.child.id().to_string())
     }

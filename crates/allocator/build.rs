@@ -2,7 +2,7 @@
 
 fn main() {
     println!("cargo:rerun-if-changed=src/settings.c");
-    // No symbol of the archive is missing anywhere, so a linker would leave it out.
+    // Nothing references a symbol in the archive, so the linker would otherwise drop it.
     cc::Build::new()
         .file("src/settings.c")
         .link_lib_modifier("+whole-archive")

@@ -1,8 +1,8 @@
-//! The migration of the story about hooks: says what it does, and fails where it is told to.
+//! The migration of the hooks example: logs its progress, and fails on request.
 
 use std::{env, process, thread, time::Duration};
 
-/// As long as a migration that has something to do, seen from the story.
+/// How long the simulated migration takes.
 const WORK: Duration = Duration::from_secs(1);
 
 fn main() {

@@ -1,8 +1,8 @@
 //! The page of the quickstart: a web server in one file, without any crate, so that its image is
-//! made on the spot.
+//! built locally.
 //!
-//! `/` says which version answers and which pod, `/ready` whether the pod takes requests: never
-//! when BROKEN=1. SIGTERM lets it finish what has come in.
+//! `/` returns the version and the pod name, `/ready` whether the pod accepts requests: never
+//! when BROKEN=1. SIGTERM lets it finish pending requests.
 
 use std::{
     env,
@@ -17,17 +17,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Where it listens.
+/// The listen port.
 const PORT: u16 = 8080;
 
-/// How long it goes on after SIGTERM without a request: connections that were on their way arrive
-/// within this.
+/// How long the server keeps running after SIGTERM without a request: in-flight connections arrive
+/// within this time.
 const QUIET: Duration = Duration::from_millis(300);
 
 /// How long one client may take for its request.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Most bytes of a request's head.
+/// Maximum size of a request head, in bytes.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
 const SIGTERM: i32 = 15;
@@ -66,7 +66,7 @@ fn main() {
     }
 }
 
-/// Ends the process once it was asked to and nothing has been going on for a moment.
+/// Exits the process after SIGTERM, once it has been idle for a moment.
 fn end_when_quiet(busy: &AtomicUsize) {
     let mut quiet_since = Instant::now();
     loop {
@@ -81,7 +81,7 @@ fn end_when_quiet(busy: &AtomicUsize) {
     }
 }
 
-/// What it says.
+/// The response content.
 struct Page {
     version: String,
     pod: String,

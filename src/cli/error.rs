@@ -7,7 +7,7 @@ use std::io::Write as _;
 pub enum Kind {
     /// A negative result: the commit failed, or the files have problems.
     No,
-    /// A mistake of the user: in the command line, the configuration or the files.
+    /// A user error: in the command line, the configuration or the files.
     Usage,
     /// A failure of the cluster or of the network.
     Failure,
@@ -42,14 +42,13 @@ impl From<daemon::Error> for Error {
         let text = error.to_string();
         match error {
             E::InvalidCaHash(_) => {
-                Self::yours(text).hint("`mainstay token create` on a server prints it")
+                Self::yours(text).hint("run `mainstay token create` on a server to print it")
             }
             E::InvalidInput(_) => Self::yours(text),
-            E::Unreachable { .. } => {
-                Self::ours(text).hint("is the address right, and does the server run?")
-            }
+            E::Unreachable { .. } => Self::ours(text)
+                .hint("check that the address is correct and that the server is running"),
             E::Refused { is_client_error: true, .. } => Self::no(text),
-            E::NoTokenKey => Self::no(text).hint("update the servers of the cluster first"),
+            E::NoTokenKey => Self::no(text).hint("upgrade the cluster's servers first"),
             E::Refused { .. }
             | E::TooManyRedirects
             | E::InvalidAnswer(_)
@@ -70,7 +69,7 @@ impl Error {
         Self { kind: Kind::No, message: message.into(), hint: None }
     }
 
-    /// A mistake of the user.
+    /// A user error.
     pub fn yours(message: impl Into<String>) -> Self {
         Self { kind: Kind::Usage, message: message.into(), hint: None }
     }
@@ -87,7 +86,8 @@ impl Error {
         self
     }
 
-    /// Prints the error on stderr. A closed stderr is ignored, as nobody could read a message.
+    /// Prints the error on stderr. A closed stderr is ignored, since the failure could not be
+    /// reported.
     pub(super) fn print(&self) {
         let mut text = String::new();
         if !self.message.is_empty() {

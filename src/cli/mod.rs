@@ -1,10 +1,10 @@
 #![expect(clippy::disallowed_methods, reason = "I/O: reads and writes files")]
 //! One file per subcommand.
 //!
-//! In: the command line. Out: data on stdout, messages on stderr, and an exit code: 0 done, 1
-//! negative result, 2 wrong use or configuration, 3 internal or network failure. `main.rs` calls
-//! [`main`]. Never here: logic that needs a test; the text that a subcommand prints is a pure
-//! function in [`output::text`].
+//! Parses the command line, writes data to stdout and messages to stderr, and returns an exit code:
+//! 0 done, 1 negative result, 2 invalid usage or configuration, 3 internal or network failure.
+//! `main.rs` calls [`main`]. Logic that needs tests belongs elsewhere; the text that a subcommand
+//! prints comes from a pure function in [`output::text`].
 
 mod client;
 pub(crate) mod commands;
@@ -22,7 +22,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand, error::ErrorKind};
 pub use error::{Error, Kind};
 pub use output::Format;
 
-/// Run a cluster of machines from a Git repository: the cluster stays what main says
+/// Run a cluster from a Git repository and keep it in sync with the main branch
 #[derive(Parser, Debug)]
 #[command(name = "mainstay", version)]
 struct Cli {
@@ -30,7 +30,7 @@ struct Cli {
     subcommand: Command,
 }
 
-/// The verbs. Those that run a cluster (dev, server, agent, init, join) come first.
+/// The subcommands. Those that run a cluster (dev, server, agent, init, join) come first.
 #[derive(Subcommand, Debug)]
 enum Command {
     Dev(commands::dev::Command),
@@ -70,13 +70,13 @@ enum Command {
     Sim(commands::sim::Command),
 }
 
-/// The options of all verbs that ask a cluster.
+/// The options of all subcommands that query a cluster.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Common {
-    /// Folder of the cluster (endpoints.json and pki); ~/.mainstay when absent
+    /// Cluster directory (endpoints.json and pki). Defaults to ~/.mainstay
     #[arg(long, env = "MAINSTAY_DIR", global = true)]
     dir: Option<PathBuf>,
-    /// Format of the output
+    /// Output format
     #[arg(short, long, value_enum, default_value = "text")]
     output: Format,
 }
@@ -120,13 +120,13 @@ fn run(command: Command) -> Result<(), Error> {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
-                .map_err(|e| Error::ours(format!("no runtime: {e}")))?;
+                .map_err(|e| Error::ours(format!("cannot start the async runtime: {e}")))?;
             runtime.block_on(run_client_command(client_command))
         }
     }
 }
 
-/// Runs a subcommand that asks a cluster.
+/// Runs a subcommand that queries a cluster.
 async fn run_client_command(command: Command) -> Result<(), Error> {
     match command {
         Command::Status(command) => commands::status::run(&command).await,
@@ -167,13 +167,13 @@ async fn run_client_command(command: Command) -> Result<(), Error> {
     }
 }
 
-/// The folder of the cluster that a subcommand is about, as an absolute path.
+/// The absolute path of the cluster directory that a subcommand uses.
 fn cluster_dir(dir: Option<&Path>) -> Result<PathBuf, Error> {
     let dir = match dir {
         Some(dir) => dir.to_owned(),
-        None => std::env::home_dir()
-            .map(|home| home.join(".mainstay"))
-            .ok_or_else(|| Error::yours("there is no home folder; name one with --dir"))?,
+        None => std::env::home_dir().map(|home| home.join(".mainstay")).ok_or_else(|| {
+            Error::yours("cannot determine the home directory; specify a directory with --dir")
+        })?,
     };
     std::path::absolute(&dir).map_err(|e| Error::yours(format!("{}: {e}", dir.display())))
 }

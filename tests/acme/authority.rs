@@ -27,7 +27,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-/// The longest time until a host gives the right answer.
+/// The longest time until a host gives the right response.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The ACME server's record of requests and decisions.
@@ -41,7 +41,7 @@ pub(crate) struct Book {
     pub(crate) forgets_account: bool,
     nonces: BTreeSet<String>,
     thumbprint: String,
-    /// The hosts that gave the right answer, and those that did not.
+    /// The hosts that gave the right response, and those that did not.
     proven: BTreeSet<String>,
     refused: BTreeSet<String>,
     certificate: Option<String>,
@@ -83,7 +83,7 @@ impl Authority {
         format!("{}/directory", self.url)
     }
 
-    /// An answer with a fresh nonce.
+    /// A response with a fresh nonce.
     fn answer(&self, status: StatusCode, location: &str, body: impl IntoResponse) -> Response {
         let nonce = format!("{:032x}", rand::random::<u128>());
         self.book.lock().unwrap().nonces.insert(nonce.clone());
@@ -205,7 +205,7 @@ async fn authorization(
     authority.answer(StatusCode::OK, "", Json(authorization))
 }
 
-/// Asks the host for its answer, without TLS.
+/// Asks the host for its response, without TLS.
 async fn proof(
     State(authority): State<Shared>,
     Path(host): Path<String>,

@@ -169,7 +169,7 @@ async fn annotated_ingress_gets_an_acme_certificate() {
     let trusted = async { while !proxy.is_trusted(&authority.ca).await {} };
     timeout(DEADLINE, trusted).await.expect("no node shows the certificate");
     let view = server.store().view();
-    assert!(view.object(&kinds::acme_answers()).is_none(), "the answers are left over");
+    assert!(view.object(&kinds::acme_responses()).is_none(), "the answers are left over");
     server.stop().await;
     let book = authority.book.lock().unwrap();
     assert_eq!(book.orders, [[HOST]]);
@@ -193,7 +193,7 @@ async fn an_account_that_the_server_has_lost_is_registered_again() {
     assert_eq!(authority.book.lock().unwrap().accounts.len(), 2);
 }
 
-/// Must not happen: repeated orders without a pause for a host that cannot be reached.
+/// Orders for an unreachable host must back off.
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_host_emits_an_event_and_backs_off_acme_orders() {
     let dir = tempfile::tempdir().unwrap();
@@ -208,8 +208,8 @@ async fn unreachable_host_emits_an_event_and_backs_off_acme_orders() {
     let failed = views.wait_for(|view| view.objects().any(|object| message(object).is_some()));
     let view = timeout(DEADLINE, failed).await.expect("nobody says why").unwrap().clone();
     let text = view.objects().find_map(message).unwrap();
-    let expected = "no certificate for shop.example: shop.example: no answer. Port 80 of \
-                    shop.example must lead to a node of this cluster; tried again at ";
+    let expected = "cannot obtain a certificate for shop.example: shop.example: no answer. Port 80 \
+                    of shop.example must be routed to a node of this cluster; retrying at ";
     assert!(text.starts_with(expected), "{text}");
     // The next attempt is due in a quarter of an hour, but each change of the cluster causes a
     // check.

@@ -1,7 +1,7 @@
 //! Small applications of common kinds, together on one cluster: committed, used, updated, scaled,
-//! moved to a node that joins later, reverted, and removed. Each folder here has one application,
-//! as a user would commit it. Needs the same tools as `tests/cluster`; without them, the test is
-//! skipped.
+//! moved to a node that joins later, reverted, and removed. Each directory here has one
+//! application, as a user would commit it. Needs the same tools as `tests/cluster`; without them,
+//! the test is skipped.
 
 use crate::cluster::look;
 use crate::cluster::world;
@@ -52,7 +52,7 @@ fn of(w: &World, nodes: &[u8], workload: &str, count: usize) -> Vec<Pod> {
 }
 
 /// Waits until a program in a pod reads this text from another program.
-fn reads(w: &World, pod: &Pod, (from, path): (&str, &str), text: &str) {
+fn reads(w: &World, pod: &Pod, from: &str, path: &str, text: &str) {
     until(&format!("{} reads {text:?} from {from}{path}", pod.name), || {
         (pod.run(w, "main", &["get", from, path]) == (0, text.to_owned())).then_some(())
     });
@@ -72,7 +72,7 @@ fn visit(w: &World, node: u8, path: &str) -> (u16, String) {
 fn all_work(w: &World, nodes: &[u8], version: &str, more: usize) {
     let version = format!("VERSION={version}\n");
     let web = of(w, nodes, "shop/web", 2 + more);
-    web.iter().for_each(|pod| reads(w, pod, ("db:5432", "/file/orders/last"), "a book"));
+    web.iter().for_each(|pod| reads(w, pod, "db:5432", "/file/orders/last", "a book"));
     for &node in nodes {
         let url = format!("http://{}:8000/env", World::address(node));
         until("the shop has an address on each node", || {
@@ -109,8 +109,8 @@ fn all_work(w: &World, nodes: &[u8], version: &str, more: usize) {
         });
     }
     let copies = of(w, nodes, "database/db", 2 + more);
-    reads(w, &copies[0], ("db-0.db:5432", "/file/data/row"), "first");
-    reads(w, &copies[0], ("db-1.db:5432", "/file/data/row"), "second");
+    reads(w, &copies[0], "db-0.db:5432", "/file/data/row", "first");
+    reads(w, &copies[0], "db-1.db:5432", "/file/data/row", "second");
 }
 
 /// The output of the containers of ended pods.

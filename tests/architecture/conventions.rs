@@ -8,10 +8,10 @@ use super::{
     files, nothing,
 };
 
-/// Most columns of a comment; rustfmt's `max_width` limits code.
+/// Maximum columns of a comment; rustfmt's `max_width` limits code.
 const COMMENT_COLUMNS_MAX: usize = 100;
 
-/// Most bytes of one file: a larger file should be generated from its source.
+/// Maximum bytes of one file: a larger file should be generated from its source.
 const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// Directories whose files are read by listing the directory, and the file with the code that does
@@ -88,7 +88,7 @@ fn comments_fit_the_line_width() {
 fn todo_comments_name_an_issue() {
     let words = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("XX", "X:")];
     let mut violations = Vec::new();
-    // Recorded answers of other programs, and files generated from them, may contain these words.
+    // Recorded responses of other programs, and files generated from them, may contain these words.
     let others = ["tests/oracle/", "schemas/"];
     let is_ours = |path: &str| !others.iter().any(|directory| path.starts_with(directory));
     for file in files("").iter().filter(|f| is_ours(&f.path)) {
@@ -153,7 +153,7 @@ fn unsafe_code_is_confined_to_one_file() {
     let ours = rust().into_iter().filter(|file| is_product(&file.path));
     let found = ours.filter(|file| only_code(file.text()).contains(word));
     let found: Vec<_> = found.map(|file| file.path).collect();
-    assert_eq!(found, ["crates/git/src/silence.rs"]);
+    assert_eq!(found, ["crates/git/src/libgit2_setup.rs"]);
 }
 
 #[test]

@@ -12,10 +12,6 @@ use super::{
 /// The largest allowed number of files in one cycle.
 const CYCLE_FILES_MAX: usize = 4;
 
-/// Crates that have a larger cycle: the crate, the largest allowed size, and the reason.
-const EXCEPTIONS: &[(&str, usize, &str)] =
-    &[("agent-core", 12, "`network::rules` defines the types that its children use")];
-
 fn reachable<'a>(graph: &'a Graph, from: &'a Module) -> BTreeSet<&'a Module> {
     let mut visited = BTreeSet::new();
     let mut stack = vec![from];
@@ -57,11 +53,11 @@ fn import_cycles_are_small() {
         let sources = files.iter().filter(|file| file.path.ends_with(".rs"));
         let graph = graph(sources.map(|file| (&file.path[directory.len()..], file.text())));
         edges += graph.values().map(BTreeSet::len).sum::<usize>();
-        let exception = EXCEPTIONS.iter().find(|(excepted, ..)| *excepted == name);
-        let limit = exception.map_or(CYCLE_FILES_MAX, |(_, limit, _)| *limit);
-        for cycle in cycles(&graph).into_iter().filter(|cycle| cycle.len() > limit) {
+        for cycle in cycles(&graph).into_iter().filter(|cycle| cycle.len() > CYCLE_FILES_MAX) {
             let (size, uses) = (cycle.len(), describe(&graph, &cycle));
-            violations.push(format!("{name}: a cycle of {size} files, at most {limit}:\n{uses}"));
+            violations.push(format!(
+                "{name}: a cycle of {size} files, at most {CYCLE_FILES_MAX}:\n{uses}"
+            ));
         }
     }
     assert!(edges > 500, "only {edges} imports were found");

@@ -5,14 +5,14 @@ use std::{
     process::Command,
 };
 
-/// The folder of the scripts.
+/// The directory of the scripts.
 pub(crate) const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/python");
 
-/// Creates a Python environment with the packages of `requirements.txt`; returns the folder of its
-/// programs, or `None`, with a printed reason, if that fails.
+/// Creates a Python environment with the packages of `requirements.txt`; returns the directory of
+/// its programs, or `None`, with a printed reason, if that fails.
 pub(crate) fn environment(test: &str) -> Option<PathBuf> {
     let to = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("clients-python");
-    // Several test programs run at the same time, and share the folder.
+    // Several test programs run at the same time, and share the directory.
     let lock = std::fs::File::create(to.with_extension("lock")).unwrap();
     lock.lock().unwrap();
     let requirements = Path::new(SOURCE).join("requirements.txt");

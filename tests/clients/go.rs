@@ -15,7 +15,7 @@ use std::{
 
 use super::servers::{DEADLINE, World};
 
-/// The folder of the module.
+/// The directory of the module.
 const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/go");
 
 /// Builds the program; `None`, with a printed reason, without a Go that is new enough.

@@ -18,7 +18,7 @@ fn helm() -> Option<PathBuf> {
     folders.map(|folder| folder.join("helm")).find(|program| program.exists())
 }
 
-/// What must not happen: a release that cannot be upgraded later, or Helm's own records in Git.
+/// A release must remain upgradable, and Helm's own records must stay out of Git.
 #[test]
 fn helm_release_objects_are_committed_but_release_secrets_are_not() {
     let Some(program) = helm() else {

@@ -1,4 +1,4 @@
-//! A cluster that is lost with its disk goes on from a backup; its nodes run on meanwhile.
+//! A cluster that is lost with its disk is restored from a backup while its nodes keep running.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use super::{
     world::{CALM, NAMESPACE, World, deployment, until},
 };
 
-/// What is written through the API becomes no commit.
+/// API writes create no commits.
 const DIRECT: &str = "writes: direct\n";
 
 const SECRETS: &str = "/api/v1/namespaces/shop/secrets";
@@ -20,7 +20,7 @@ fn list(w: &World, node: u8) -> Value {
     serde_json::from_str(&text).unwrap()
 }
 
-/// Makes a Secret that is in no repository.
+/// Creates a Secret that is in no repository.
 fn make_secret(w: &World) {
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret",
@@ -73,7 +73,7 @@ fn cluster_restores_from_backup_without_restarting_pods() {
     let at = format!("{}:6443", World::address(1));
     let restore = ["restore", "--from", file, "--dir", dir, "--advertise", &at, "--detach"];
     let (output, code) = w.fails(1, &restore);
-    assert!(output.contains("sealed") && output.contains("--age-key"), "{output}");
+    assert!(output.contains("is encrypted") && output.contains("--age-key"), "{output}");
     assert_eq!(code, 2, "{output}");
     w.ok(1, &[&restore[..], &["--age-key", key]].concat());
     w.healthy(1, &second);
@@ -85,13 +85,13 @@ fn cluster_restores_from_backup_without_restarting_pods() {
     assert_eq!(ids(&running()), ids(&before), "nothing was made anew");
     assert_eq!(uid(&list(&w, 1)), Some(secret_before), "what no repository has");
 
-    // A client that goes on where it was hears that it must list again.
+    // A client that resumes from its old version is required to list again.
     let version = known["metadata"]["resourceVersion"].as_str().unwrap();
     let watch = format!("{SECRETS}?watch=1&timeoutSeconds=5&resourceVersion={version}");
     let (_, text) = w.as_admin(1, &[], &watch);
     assert!(text.contains("\"code\":410"), "{text}");
 
-    // The log takes writes and servers as ever.
+    // The Raft log accepts writes and new servers as before.
     w.join_server(2, 1);
     let third = w.push(&[("changed.yaml", &deployment("changed", 2, "3"))], "after the loss");
     w.healthy(2, &third);
@@ -104,8 +104,8 @@ fn cluster_restores_from_backup_without_restarting_pods() {
     assert_eq!(web_of(&before), 8, "four pods, each with its sandbox");
 }
 
-/// What must not happen: two of three machines are lost for good, and what only the cluster knew is
-/// lost with them, although the third has all of it.
+/// When two of three servers are permanently lost, state that exists only in the cluster must be
+/// recoverable from the third.
 #[test]
 fn cluster_recovers_from_its_last_surviving_server() {
     let test = "cluster_recovers_from_its_last_surviving_server";
@@ -126,7 +126,7 @@ fn cluster_recovers_from_its_last_surviving_server() {
     let (dir, old) = (dir.to_str().unwrap(), old.to_str().unwrap());
     let restore = ["restore", "--dir", dir, "--detach", "--from"];
     let (output, _) = w.fails(3, &[&restore[..], &[dir]].concat());
-    assert!(output.contains("belongs to a cluster already"), "{output}");
+    assert!(output.contains("already belongs to a cluster"), "{output}");
     w.stop_server(3);
     fs::rename(dir, old).unwrap();
     w.ok(3, &[&restore[..], &[old]].concat());

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use hyper::{Request, body::Bytes};
 use mainstay::{
     pki,
-    pki::{AskLimits, KeyFiles},
+    pki::{KeyFiles, RequestLimits},
 };
 use rustls::ClientConfig;
 use serde_json::Value;
@@ -13,13 +13,16 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::world::World;
 
-/// A namespace in which writes are no commits: they only go to the log.
+/// A namespace in which writes create no commits: they only go to the log.
 pub(crate) const LAB: &str = r#"{"apiVersion": "v1", "kind": "Namespace",
     "metadata": {"name": "lab", "annotations": {"mainstay.io/writes": "direct"}}}"#;
 
-/// After these times a client gives up, and does not know what became of its write.
-const LIMITS: AskLimits =
-    AskLimits { connect: Duration::from_secs(1), answer: Duration::from_secs(4), bytes: 64 << 20 };
+/// Timeouts after which a client gives up without knowing the outcome of its write.
+const LIMITS: RequestLimits = RequestLimits {
+    connect: Duration::from_secs(1),
+    answer: Duration::from_secs(4),
+    bytes: 64 << 20,
+};
 
 /// A client that has a thread for itself.
 pub(crate) struct Client<'a> {
@@ -38,11 +41,12 @@ impl<'a> Client<'a> {
         Self { world, tls, runtime: Builder::new_current_thread().enable_all().build().unwrap() }
     }
 
-    /// The status of an answer and the values in it; `None` without an answer.
+    /// The status of a response and the values in it; `None` without a response.
     pub(crate) fn ask(
         &self,
         server: u8,
-        (method, path): (&str, &str),
+        method: &str,
+        path: &str,
         body: Option<&Value>,
     ) -> Option<(u16, Vec<Value>)> {
         let request = Request::builder().method(method).uri(path);

@@ -121,11 +121,11 @@ fn cluster_rebuilt_from_a_git_clone_adopts_running_pods() {
     let dir = dir.to_str().unwrap();
     let join = ["agent", "join", &server, "--token", &token, "--ca-hash", &hash, "--dir", dir];
     let (output, code) = w.fails(3, &[&join[..], &["--detach"]].concat());
-    assert!(output.contains("runs in") && output.contains("agent stop"), "{output}");
+    assert!(output.contains("already running in") && output.contains("agent stop"), "{output}");
     assert_eq!(code, 2, "{output}");
     w.stop_agent(3);
     let (output, _) = w.fails(3, &[&join[..], &["--node", "other", "--detach"]].concat());
-    assert!(output.contains(&format!("join as --node {}", w.host(3))), "{output}");
+    assert!(output.contains(&format!("join with --node {}", w.host(3))), "{output}");
     w.agents(&[2, 3]);
     w.healthy(1, &second);
 
@@ -141,7 +141,11 @@ fn cluster_rebuilt_from_a_git_clone_adopts_running_pods() {
     });
     let dir = w.server_dir(1);
     let events = w.ok(1, &["events", "--namespace", "shop", "--dir", dir.to_str().unwrap()]);
-    assert_eq!(events.matches("Goes on running on").count(), 5, "{events}");
+    assert_eq!(
+        events.matches("Adopted from the previous cluster; still running on").count(),
+        5,
+        "{events}"
+    );
     assert_eq!(w.metric(1, "mainstay_survivors_total"), Some(5.0), "those that were kept");
     assert_eq!(w.metric(1, "mainstay_survivors_waiting"), Some(0.0));
     let (bad, good) = answers_of(&w, asking);

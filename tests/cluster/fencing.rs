@@ -81,7 +81,7 @@ fn pod_dns_works_while_the_agent_is_down() {
     w.settled(1, &w.push(&files, "web"));
     let clients = pods(&w, &[2], "shop/");
     assert_eq!(clients.len(), 2, "{clients:?}");
-    // What the pods hear from their first or second resolver.
+    // The responses that pods get from their first or second resolver.
     let answers = |resolver: &str| -> BTreeSet<(i32, String)> {
         clients.iter().map(|pod| pod.run(&w, "web", &["resolve", "web", resolver])).collect()
     };

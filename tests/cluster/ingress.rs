@@ -34,7 +34,7 @@ fn ingress(version: &str) -> String {
     .to_string()
 }
 
-/// Sends requests for the site from outside to a node; returns the number of answers by status
+/// Sends requests for the site from outside to a node; returns the number of responses by status
 /// code.
 pub(crate) fn statuses(w: &World, node: u8, count: u32) -> BTreeMap<String, u32> {
     let at = format!("{HOST}:80:{}", World::address(node));
@@ -49,7 +49,7 @@ pub(crate) fn statuses(w: &World, node: u8, count: u32) -> BTreeMap<String, u32>
     statuses
 }
 
-/// What must not happen: a failed request during a rollout, or while no server runs.
+/// No request fails during a rollout or while all servers are down.
 #[test]
 fn ingress_serves_on_every_node_during_rollouts_and_server_outage() {
     let test = "ingress_serves_on_every_node_during_rollouts_and_server_outage";

@@ -1,4 +1,4 @@
-//! A running server refuses bad input with a reason, keeps its memory within bounds, and goes on.
+//! A running server rejects bad input with a reason, keeps its memory bounded, and keeps running.
 
 use std::{
     fs,
@@ -7,11 +7,11 @@ use std::{
 
 use super::world::{CALM, NAMESPACE, World, run, until};
 
-/// Most memory of a server while it reads the inputs below: twice the largest allowed commit, and
-/// the debug build itself.
+/// Maximum memory of a server while it reads the inputs below: twice the largest allowed commit,
+/// and the debug build itself.
 const RSS_BYTES_MAX: u64 = 512 << 20;
 
-/// Waits until a commit is refused; returns its problems as one text.
+/// Waits until a commit is rejected; returns its problems as one text.
 fn refused(w: &World, commit: &str, what: &str) -> String {
     let mut most = 0;
     let problems = until(what, || {
@@ -93,7 +93,7 @@ fn invalid_commits_are_rejected_in_bounded_memory_and_the_next_valid_one_applies
 
 #[test]
 fn init_rejects_malicious_urls_and_refs_with_an_error_message() {
-    // Without a cluster: each input must be refused before it reaches one.
+    // Without a cluster: each input must be rejected before it reaches one.
     let dir = tempfile::tempdir().unwrap();
     let init = |n: usize, args: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_mainstay"))
@@ -116,7 +116,7 @@ fn init_rejects_malicious_urls_and_refs_with_an_error_message() {
     let urls = [&*command, "-oProxyCommand=true", "fd::7", "git://example.com/x", "ftp://x/y"];
     for (n, url) in urls.iter().enumerate() {
         let errors = init(n, &[&format!("--source={url}")]);
-        assert!(errors.contains("repository address"), "{url}: {errors}");
+        assert!(errors.contains("repository URL"), "{url}: {errors}");
     }
     for (n, branch) in ["--upload-pack=x", "a..b", "x.lock", "a b", "../../x"].iter().enumerate() {
         let branch = format!("--branch={branch}");

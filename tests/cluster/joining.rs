@@ -28,7 +28,7 @@ fn token(w: &World, seconds: u32) -> String {
     parts["token"].as_str().unwrap().to_owned()
 }
 
-/// The output of an `agent join` that is refused.
+/// The output of an `agent join` that is rejected.
 fn refused(w: &World, token: &str, hash: &str, dir: &str) -> String {
     let (server, _, _) = w.join_parts();
     let dir = w.path(dir);
@@ -50,9 +50,9 @@ fn join_requires_a_valid_token_and_matching_ca_hash() {
     let good = token(&w, 600);
     let wrong = format!("sha256:{}", "ab".repeat(32));
     let output = refused(&w, &good, &wrong, "a-wrong");
-    assert!(output.contains(&wrong) && output.contains("nothing was sent"), "{output}");
+    assert!(output.contains(&wrong) && output.contains("no request was sent"), "{output}");
     let output = refused(&w, &good, "sha256:12", "a-malformed");
-    assert!(output.contains("is not a hash"), "{output}");
+    assert!(output.contains("invalid --ca-hash"), "{output}");
 
     let short = token(&w, 1);
     throughout(Duration::from_millis(1500), "time passes", || true);
@@ -65,13 +65,13 @@ fn join_requires_a_valid_token_and_matching_ca_hash() {
     let output = refused(&w, &other, &hash, "a-guess");
     assert!(output.contains("unknown token"), "{output}");
 
-    // A look at the machine needs no token and leaves nothing behind.
+    // A preflight check needs no token and leaves nothing behind.
     let found = w.ok(2, &["agent", "join", &server, "--check"]);
-    assert!(found.ends_with("this machine can be a node\n"), "{found}");
+    assert!(found.ends_with("preflight checks passed\n"), "{found}");
     let output = w.mainstay(2, &["agent", "join", "127.0.0.1:1", "--check"]);
     let found = String::from_utf8(output.stdout).unwrap();
     assert!(!output.status.success());
-    assert!(found.contains("the server at 127.0.0.1:1 does not answer"), "{found}");
+    assert!(found.contains("the server at 127.0.0.1:1 is unreachable"), "{found}");
 
     // The token is still valid, and for one use only.
     let dir = w.agent_dir(2);
@@ -79,7 +79,7 @@ fn join_requires_a_valid_token_and_matching_ca_hash() {
     let args = ["agent", "join", &server, "--token", &good, "--ca-hash", &hash, "--dir", dir];
     w.ok(2, &[&args[..], &["--address", &World::address(2), "--detach"]].concat());
     let output = refused(&w, &good, &hash, "a-replayed");
-    assert!(output.contains("was used already"), "{output}");
+    assert!(output.contains("has already been used"), "{output}");
     until("the node", || nodes(&w).contains(&w.host(2)).then_some(()));
 
     // A node's certificate does not work under another node's name.
@@ -101,9 +101,9 @@ fn join_requires_a_valid_token_and_matching_ca_hash() {
     w.ok(2, &["agent", "stop", "--dir", intruder.to_str().unwrap()]);
 }
 
-/// What must not happen: a node's token, as images and scripts contain it, gives access to the
-/// cluster's keys; a second machine with the same name takes over the pods of the first; the audit
-/// log does not name the machines that joined.
+/// A node token, as found in images and scripts, must not grant access to the cluster's keys; a
+/// second host with the same name must not take over the first one's pods; the audit log must name
+/// the hosts that joined.
 #[test]
 fn join_enforces_the_token_role_and_unique_node_names() {
     let test = "join_enforces_the_token_role_and_unique_node_names";
@@ -127,7 +127,7 @@ fn join_enforces_the_token_role_and_unique_node_names() {
     let (output, code) = w.fails(3, &join);
     assert!(output.contains("--node") && output.contains("--replace"), "{output}");
     assert_eq!(code, 1, "{output}");
-    // The node itself may join again, with its old folder.
+    // The node itself may join again, with its old directory.
     w.stop_agent(2);
     fs::remove_dir_all(w.agent_dir(2).join("pki")).unwrap();
     w.agents(&[2]);
@@ -137,16 +137,16 @@ fn join_enforces_the_token_role_and_unique_node_names() {
     let dir = w.server_dir(1);
     until("the event", || {
         let events = w.ok(1, &["events", "--dir", dir.to_str().unwrap()]);
-        events.contains("Two machines say that they are").then_some(())
+        events.contains("Two hosts are alternately connecting as node").then_some(())
     });
     w.stop_agent(3);
 
     w.join_server(3, 1);
     for deed in [
         &format!("node {name} joined with token"),
-        "kubernetes-admin made token",
+        "kubernetes-admin created token",
         "a server (",
-        "172.31.77.3:6443 is a member",
+        "172.31.77.3:6443 became a member",
     ] {
         until(deed, || fs::read_to_string(&audit).unwrap().contains(deed).then_some(()));
     }
@@ -250,8 +250,8 @@ fn certificates_are_renewed_before_they_end() {
     assert!(before.iter().all(|c| after.contains(c)), "{before:#?}\n{after:#?}");
 }
 
-/// What must not happen: a node that was deleted, because its machine was stolen or sold, goes on
-/// with the certificate that it has.
+/// A node that was deleted because its host was stolen or sold must not be able to keep using its
+/// certificate.
 #[test]
 fn deleted_node_loses_access_until_it_rejoins() {
     let test = "deleted_node_loses_access_until_it_rejoins";
@@ -275,7 +275,7 @@ fn deleted_node_loses_access_until_it_rejoins() {
     };
     has(w.path("watch"), "ADDED");
 
-    // Its connections end, also those on which it says nothing.
+    // Its connections are closed, including idle ones.
     let pid = w.agent_dir(2).join("agent.pid");
     w.signal(2, &pid, "-STOP");
     let url = format!("{nodes_url}/{}", w.host(2));
@@ -291,13 +291,13 @@ fn deleted_node_loses_access_until_it_rejoins() {
 
     w.signal(2, &pid, "-CONT");
     has(log, "no certificate: run `mainstay agent join`");
-    has(w.agent_dir(2).join("agent.log"), "the server refused the session");
+    has(w.agent_dir(2).join("agent.log"), "the server rejected the session");
     assert!(!nodes(&w).contains(&w.host(2)), "{:?}", nodes(&w));
     let renew = format!("https://{}:6443/mainstay/v1/renew", World::address(1));
     let body = ["-H", "content-type: application/json", "-d", r#"{"csr": "x"}"#, &renew];
     let (code, answer) = w.curl(2, &[&node[..], &body].concat());
     assert_eq!(code, 403, "{answer}");
-    assert!(answer.contains("needs a valid certificate"), "{answer}");
+    assert!(answer.contains("requires a valid certificate"), "{answer}");
 
     // With a new certificate it is a node again.
     w.stop_agent(2);

@@ -24,8 +24,7 @@ fn ask(w: &World, node: u8, ca: &Path, args: &[&str]) -> Option<Value> {
     output.status.success().then(|| serde_json::from_slice(&output.stdout).unwrap())
 }
 
-/// What must not happen: a machine, a person or a program in a pod is refused while the keys are
-/// replaced, or the old CA counts afterwards.
+/// No node, user or pod is rejected during key rotation, and the old CA is invalid afterwards.
 #[test]
 fn ca_and_key_rotation_causes_no_downtime() {
     let test = "ca_and_key_rotation_causes_no_downtime";
@@ -62,15 +61,15 @@ fn ca_and_key_rotation_causes_no_downtime() {
     let account = Some(json!("system:serviceaccount:default:default"));
     assert_eq!(who(&old_ca), account);
 
-    // Without one of the servers nothing begins.
+    // Rotation does not start while a server is down.
     w.stop_server(3);
     let dir = w.server_dir(1);
     let dir = dir.to_str().unwrap();
     let (why, code) = w.fails(1, &["keys", "replace", "--dir", dir]);
-    assert!(why.contains("every server must take part") && code == 1, "{code}: {why}");
+    assert!(why.contains("all servers must take part") && code == 1, "{code}: {why}");
     w.start_server(3);
 
-    // An agent that is away is named, and the first step waits for it.
+    // An unreachable agent is reported, and the first step waits for it.
     w.stop_agent(2);
     let old = keys(&w, 1, &["list"])["ca"].clone();
     until("the replacement begins", || {
@@ -121,7 +120,7 @@ fn ca_and_key_rotation_causes_no_downtime() {
     let with_old = ask(&w, 1, &pki.join("ca.crt"), &[&admin[..], &[&url("/api")]].concat());
     assert_eq!(with_old, None, "a certificate of the old CA");
 
-    // All go on with the new keys, also after a restart.
+    // All components use the new keys, including after a restart.
     for node in 1..=3 {
         w.stop_server(node);
         w.start_server(node);
@@ -159,7 +158,7 @@ fn nodes_join_a_cluster_restored_from_before_a_key_replacement() {
     fs::remove_dir_all(dir).unwrap();
     let restored = w.mainstay(1, &["restore", "--from", backup, "--dir", dir, "--detach"]);
     let advice = String::from_utf8_lossy(&restored.stderr);
-    assert!(restored.status.success() && advice.contains("join each node again"), "{advice}");
+    assert!(restored.status.success() && advice.contains("rejoin each node"), "{advice}");
     let token = w.ok(1, &["token", "create", "-o", "json", "--dir", dir]);
     let token: Value = serde_json::from_str(&token).unwrap();
     let [server, token, hash] = ["server", "token", "caHash"].map(|f| token[f].as_str().unwrap());

@@ -106,7 +106,8 @@ pub(crate) fn asks_from(w: &World, container: &str, url: &str) -> Answers {
     answers(&String::from_utf8_lossy(&w.harness(&curl).output().unwrap().stdout))
 }
 
-/// Parses the output: each answer is a body, which may have several lines, and then an error code.
+/// Parses the output: each response is a body, which may have several lines, and then an error
+/// code.
 fn answers(text: &str) -> Answers {
     let (mut answers, mut body) = (Answers::new(), String::new());
     for line in text.lines() {
@@ -133,7 +134,7 @@ pub(crate) fn settles(what: &str, wanted: &BTreeSet<String>, mut ask: impl FnMut
     until(what, || differs(wanted, &ask()).is_none().then_some(()));
 }
 
-/// The first difference between the answers and the wanted pods.
+/// The first difference between the responses and the wanted pods.
 pub(crate) fn differs(wanted: &BTreeSet<String>, answers: &Answers) -> Option<String> {
     let mut seen = BTreeSet::new();
     for (request, answer) in answers.iter().enumerate() {
@@ -162,8 +163,8 @@ pub(crate) fn container(name: &str, args: &[&str]) -> Value {
     json!({"name": name, "image": IMAGE, "imagePullPolicy": "Never", "args": args})
 }
 
-/// Waits until the nodes have no container of pods whose name begins with `prefix`, and no folder
-/// of a pod without a sandbox.
+/// Waits until the nodes have no container of pods whose name begins with `prefix`, and no
+/// directory of a pod without a sandbox.
 pub(crate) fn nothing_left(w: &World, nodes: &[u8], prefix: &str) {
     until("nothing is left", || w.ids(nodes, prefix).is_empty().then_some(()));
     for &node in nodes {
@@ -171,7 +172,7 @@ pub(crate) fn nothing_left(w: &World, nodes: &[u8], prefix: &str) {
     }
 }
 
-/// The uids of pods that have a folder on a node.
+/// The uids of pods that have a directory on a node.
 pub(crate) fn folders(w: &World, node: u8) -> BTreeSet<String> {
     let list = std::fs::read_dir(w.agent_dir(node).join("pods/pods"));
     list.into_iter().flatten().map(|e| e.unwrap().file_name().into_string().unwrap()).collect()

@@ -8,7 +8,7 @@ use super::{
     world::{NAMESPACE, World, deployment, until},
 };
 
-/// Elections that busy cores do not cause, and that end soon.
+/// Election timeouts that tolerate busy cores but still elect quickly.
 pub(crate) const STEADY: &str =
     "raft: {heartbeatMs: 150, electionMsMin: 1200, electionMsMax: 2000}\n";
 
@@ -23,7 +23,7 @@ fn has_members(w: &World, node: u8, addresses: &[String]) {
     });
 }
 
-/// What must not happen: a write is lost, or a node is lost with the server at which it joined.
+/// No write is lost, and a node survives the loss of the server through which it joined.
 #[test]
 fn servers_join_leave_and_change_address_without_losing_writes() {
     let Some(w) = World::up("servers_join_leave_and_change_address_without_losing_writes", 5)

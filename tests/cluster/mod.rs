@@ -1,6 +1,6 @@
-//! Whole clusters on this machine, and their behaviour in failures. Each node has its own
-//! namespaces and dockerd (`tests/harness/cluster.sh`). Needs root, dockerd and rustc; without them
-//! the tests are skipped.
+//! Whole clusters on this machine, and their behavior in failures. Each node has its own namespaces
+//! and dockerd (`tests/harness/cluster.sh`). Needs root, dockerd and rustc; without them the tests
+//! are skipped.
 
 mod backup;
 mod client;

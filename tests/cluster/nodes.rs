@@ -12,8 +12,8 @@ use super::{
     world::{CALM, NAMESPACE, World, deployment, run, service, throughout, until},
 };
 
-/// A configuration in which a node counts as silent after a few seconds, and its pods are evicted
-/// at once.
+/// A configuration in which a node is marked unreachable after a few seconds, and its pods are
+/// evicted immediately.
 fn hasty() -> String {
     format!("{CALM}timing: {{nodeSilenceSeconds: 6, evictionIntervalSeconds: 1}}\n")
 }
@@ -71,7 +71,7 @@ fn signal_dockerd(w: &World, node: u8, signal: &str) {
     run(w.inside(node, &["sh", "-c", &kill]));
 }
 
-/// Asserts that all containers, folders and addresses on a node belong to existing pods.
+/// Asserts that all containers, directories and addresses on a node belong to existing pods.
 fn nothing_is_orphaned(w: &World, node: u8) {
     until("folders are those of pods", || (folders(w, node) == sandboxes(w, node)).then_some(()));
     let here = pods(w, &[node], "");
@@ -263,7 +263,7 @@ fn agent_crash_during_pod_start_or_stop_leaks_nothing() {
     let rules = run(w.inside(1, &["iptables-save", "-t", "nat"]));
     let to_pods = |rule: &str| rule.contains("--to-destination 10.244.");
     assert!(
-        // The name server of the node has an address in the range of pods.
+        // The DNS server of the node has an address in the range of pods.
         !rules.lines().any(|rule| to_pods(rule) && !rule.ends_with(":9353")),
         "no rule sends to a pod that is gone: {rules}"
     );
@@ -279,7 +279,7 @@ fn with_volume(name: &str) -> String {
     value.to_string()
 }
 
-/// A Docker that does not answer leaves the state of its containers unknown.
+/// A Docker that does not respond leaves the state of its containers unknown.
 #[test]
 fn docker_hang_or_crash_does_not_evict_pods() {
     let test = "docker_hang_or_crash_does_not_evict_pods";
@@ -297,7 +297,7 @@ fn docker_hang_or_crash_does_not_evict_pods() {
             }
         }
         kill(&w, dies);
-        // Longer than the limit for silent nodes: the node itself is not silent, only its Docker.
+        // Longer than the unreachable-node timeout: only Docker is unresponsive, not the node.
         throughout(Duration::from_secs(10), "the node stays ready, nothing is replaced", || {
             is_ready(&w, 2) == Some(true) && pods(&w, &[1], "shop/web-") == elsewhere
         });
@@ -410,7 +410,7 @@ fn node_recovers_cleanly_from_power_loss() {
         let now = pods(&w, &[1, 2], "shop/probe-");
         (now.len() == 1 && now[0].running.contains_key("web")).then(|| now[0].clone())
     });
-    // On a busy machine the boot may take longer than the limit for silent nodes.
+    // On a busy machine the boot may take longer than the unreachable-node timeout.
     if again.name == probe.name {
         assert_eq!((again.node, again.restarts("web")), (2, probe.restarts("web") + 1));
     }

@@ -144,7 +144,7 @@ fn await_capacity(w: &World, size: &str) {
         let client = Client::new(w);
         let path = "/api/v1/namespaces/shop/persistentvolumeclaims/data-db-0";
         until(&format!("the claim has {size}"), || {
-            let claim = client.ask(1, ("GET", path), None)?.1.pop()?;
+            let claim = client.ask(1, "GET", path, None)?.1.pop()?;
             (claim["status"]["capacity"]["storage"] == size).then_some(())
         });
     };

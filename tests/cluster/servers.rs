@@ -134,8 +134,7 @@ pub(crate) fn servers(w: &World, node: u8) -> serde_json::Value {
     serde_json::from_str(&text).unwrap()
 }
 
-/// What must not happen: a lost machine stays a member for ever, until the loss of the next machine
-/// ends all writes.
+/// Guards against a lost server staying a member forever, so that the next loss blocks all writes.
 #[test]
 fn lost_server_can_be_replaced_or_removed() {
     let Some(w) = World::up("lost_server_can_be_replaced_or_removed", 3) else { return };
@@ -143,18 +142,21 @@ fn lost_server_can_be_replaced_or_removed() {
     let commit = w.push(&[("ns.yaml", NAMESPACE)], "one");
     w.healthy(1, &commit);
     let tolerated = |node, n: u64| (servers(&w, node)["lossesTolerated"] == n).then_some(());
-    // A follower gets the answer from the leader.
+    // A follower gets the response from the leader.
     until("one may be lost", || tolerated(2, 1));
     w.kill_server(3);
     until("it is missed", || tolerated(1, 0));
     let dir = w.server_dir(1);
     let text = w.ok(1, &["status", "--dir", dir.to_str().unwrap()]);
-    assert!(text.contains("Silent for") && text.contains("no server may be lost"), "{text}");
+    assert!(
+        text.contains("Unreachable for") && text.contains("cannot tolerate a server failure"),
+        "{text}"
+    );
     let remove =
         |server: &str| w.mainstay(1, &["server", "remove", server, "--dir", dir.to_str().unwrap()]);
     let refused = remove(&World::address(2));
     let errors = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(errors.contains("take out 172.31.77.3:6443 first"), "{errors}");
+    assert!(errors.contains("remove 172.31.77.3:6443 first"), "{errors}");
 
     // The disk is lost; the machine joins again under its old address.
     std::fs::remove_dir_all(w.server_dir(3)).unwrap();

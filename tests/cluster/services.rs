@@ -259,7 +259,7 @@ fn load_balancers_answer_at_the_nodes() {
     w.push(&[("other.yaml", &balanced("other"))], "another one");
     until("the other says why it has no address", || {
         let text = why(&w, "service/other");
-        text.contains("port 80/TCP of the nodes belongs to Service shop/web").then_some(())
+        text.contains("port 80/TCP on the nodes is in use by Service shop/web").then_some(())
     });
 }
 
@@ -316,7 +316,7 @@ fn services_work_while_another_process_holds_the_iptables_lock() {
     holder.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
     w.push(&[("svc.yaml", &service("web", 30081))], "another port");
     throughout(Duration::from_secs(30), "the old rules stay", || answer(30080).is_some());
-    let says = || w.talk(1).contains("another program holds the lock of iptables");
+    let says = || w.talk(1).contains("another process holds the iptables lock");
     until("the agent names the lock", || says().then_some(()));
     drop(holder.stdin.take());
     holder.wait().unwrap();

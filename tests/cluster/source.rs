@@ -91,7 +91,7 @@ fn status_branch_and_server_log_rotate_at_their_limits() {
     }
     until("a new first commit", || {
         let first = w.bare(&["log", "--max-parents=0", "--format=%s", "mainstay/status"])?;
-        first.starts_with("Begin again").then_some(())
+        first.starts_with("Truncate history").then_some(())
     });
     assert!(commits.iter().all(|id| w.status_file(&format!("commits/{id}.yaml")).is_some()));
 
@@ -130,7 +130,7 @@ fn failed_rollout_is_reverted_automatically() {
         w.note(&bad).filter(|n| n.starts_with("Degraded") && n.contains("rolled back by"))
     });
 
-    // The same content is refused, and no revert is pushed for it.
+    // The same content is rejected, and no revert is pushed for it.
     let again = w.push(&[("web.yaml", &broken)], "two again");
     until("it is refused", || {
         let status = w.status(1)?;

@@ -39,8 +39,8 @@ fn full_disk_on_a_follower_affects_only_that_server() {
         let (code, answer) = readyz(&w, 3);
         (code != 200 && answer.contains("disk")).then_some(answer)
     });
-    assert!(message.contains("the disk is full: free space"), "{message}");
-    // The other servers go on, and server 3 reports that it is not ready.
+    assert!(message.contains("the disk is full; free up space"), "{message}");
+    // The other servers keep running, and server 3 reports that it is not ready.
     let more = w.push(&[("c.yaml", &config_map("c", 10))], "more");
     w.healthy(1, &more);
     assert_eq!(readyz(&w, 1).0, 200);
@@ -53,7 +53,7 @@ fn full_disk_on_a_follower_affects_only_that_server() {
     w.healthy(3, &last);
 }
 
-/// What must not happen: one full disk ends all writes because it is the leader's.
+/// A full disk on the leader must not block all writes.
 #[test]
 fn leader_with_a_full_disk_transfers_leadership() {
     let test = "leader_with_a_full_disk_transfers_leadership";
@@ -91,12 +91,12 @@ fn leader_with_a_full_disk_transfers_leadership() {
     until("server 1 has everything", || (w.status(1)?["running"]["commit"] == last).then_some(()));
 }
 
-/// A namespace in which writes are no commits: they only go to the log.
+/// A namespace in which writes create no commits: they only go to the log.
 const DIRECT: &str = r#"{"apiVersion": "v1", "kind": "Namespace",
     "metadata": {"name": "shop", "annotations": {"mainstay.io/writes": "direct"}}}"#;
 
-/// What must not happen: a loop that makes objects ends all servers, or a full cluster takes no
-/// deletion.
+/// A runaway loop that creates objects must not crash the servers, and a full cluster must accept
+/// deletions.
 #[test]
 fn cluster_over_its_storage_quota_still_accepts_deletions() {
     let Some(w) = World::up("cluster_over_its_storage_quota_still_accepts_deletions", 1) else {
@@ -122,7 +122,7 @@ fn cluster_over_its_storage_quota_still_accepts_deletions() {
     let names: Vec<String> = (0..9).map(|n| format!("c{n}")).collect();
     let (code, answer) =
         names.iter().map(|name| create(name)).find(|(code, _)| *code != 201).unwrap();
-    assert!(code == 507 && answer.contains("delete what is not needed"), "{code}: {answer}");
+    assert!(code == 507 && answer.contains("delete unneeded objects"), "{code}: {answer}");
     let (size, quota) = (w.metric(1, "mainstay_state_bytes"), 1_048_576.0);
     assert!(size.is_some_and(|size| (500_000.0..quota).contains(&size)), "{size:?}");
     assert_eq!(w.metric(1, "mainstay_state_quota_bytes"), Some(quota));
@@ -199,7 +199,7 @@ fn corrupt_raft_log_is_repaired_from_peers() {
     assert!(log.contains("fetching the lost entries again before voting"), "{}", w.talk(3));
     let next = w.push(&[("c.yaml", &config_map("c", 2))], "after");
     w.healthy(3, &next);
-    // Server 3 votes again: without server 2, two servers are a majority.
+    // Server 3 votes again: without server 2, two servers form a quorum.
     w.kill_server(2);
     let next = w.push(&[("c.yaml", &config_map("c", 3))], "with two");
     w.healthy(3, &next);
@@ -224,7 +224,7 @@ fn single_server_with_a_corrupt_log_exits_with_recovery_instructions() {
     let (output, code) = w.fails(1, &["server", "--dir", dir, "--detach"]);
     assert_eq!(code, 3, "{output}");
     for word in
-        ["segment 1 is damaged", "only voter", "from a backup", "mainstay server --accept-loss"]
+        ["segment 1 is corrupt", "only voter", "from a backup", "mainstay server --accept-loss"]
     {
         assert!(output.contains(word), "{word} in {output}");
     }

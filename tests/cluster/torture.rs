@@ -1,7 +1,7 @@
-//! One fault after the other at three real servers, while clients read, write and watch.
+//! Injects faults one at a time into three real servers while clients read, write and watch.
 //!
-//! Each fault comes once. `MAINSTAY_TORTURE=30m` goes on for so long, and `MAINSTAY_SEED` chooses
-//! another order and other servers.
+//! Each fault occurs once. `MAINSTAY_TORTURE=30m` sets the duration, and `MAINSTAY_SEED` changes
+//! the order and the target servers.
 
 use std::{
     env, fs,
@@ -33,18 +33,18 @@ const WHILE: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Kill,
-    /// The process stands still, and then goes on with what it believed.
+    /// The process is suspended, then resumes with stale state.
     Pause,
     /// Clients reach the server, and the other servers do not.
     Partition,
-    /// The server sends to the others, and hears nothing from them.
+    /// The server can send to its peers but receives nothing from them.
     Deafness,
     /// A fifth of all packets to the server is lost.
     Loss,
     /// The link goes down and up each second.
     Flap,
     FullDisk,
-    /// The clock is set by so many seconds, and right again.
+    /// The clock is shifted by this many seconds, then restored.
     Clock(i64),
 }
 
@@ -61,7 +61,7 @@ const FAULTS: [Fault; 9] = [
 ];
 
 impl Fault {
-    /// Begins the fault, sees that the cluster takes writes all the same, and ends it.
+    /// Injects the fault, checks that the cluster still accepts writes, and clears the fault.
     fn strike(self, w: &World, node: u8, traffic: &Traffic) {
         let harness = |verb| run(w.harness(&[verb, &node.to_string()]));
         let drop_packets = |chains: &[&str], which: &str| {
@@ -147,8 +147,8 @@ fn own_clocks(w: &World) {
     }
 }
 
-/// What must not happen: a write is lost or counts twice, a client reads an older state than
-/// before, a watch leaves a change out, a container restarts, or a server does not recover.
+/// Guards against lost or duplicated writes, stale reads, missed watch events, container restarts
+/// and servers that do not recover.
 #[test]
 fn clients_see_a_consistent_history_under_server_faults() {
     let test = "clients_see_a_consistent_history_under_server_faults";

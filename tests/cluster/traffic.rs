@@ -1,5 +1,5 @@
-//! Clients that read, write and watch at all servers while a test does its work. What they hear is
-//! judged as in simulated clusters.
+//! Clients that read, write and watch on all servers during a test. Their history is checked as in
+//! simulated clusters.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
@@ -24,14 +24,14 @@ use super::{
 
 const MAPS: &str = "/api/v1/namespaces/lab/configmaps";
 
-/// Writes after which the clients go on with another object: the time to judge an object grows with
-/// the square of its calls.
+/// Writes before the clients switch to another object: checking an object's history is quadratic in
+/// its calls.
 const WRITES_PER_OBJECT: u64 = 200;
 
 /// The pause of a client between two rounds.
 const PAUSE: Duration = Duration::from_millis(40);
 
-/// The clients, and what they have heard.
+/// The clients and their recorded history.
 #[derive(Default)]
 pub(crate) struct Traffic {
     history: Mutex<History>,
@@ -75,10 +75,10 @@ impl Traffic {
         until("writes go on", || (self.acknowledged.load(Relaxed) >= goal).then_some(()));
     }
 
-    /// Reads an object: its JSON, or `Null` when it does not exist. `None` without an answer.
+    /// Reads an object: its JSON, or `Null` when it does not exist. `None` without a response.
     fn read(&self, client: &Client<'_>, server: u8, name: &str) -> Option<Value> {
         let call = self.history.lock().unwrap().begin(name, Operation::Read);
-        let found = match client.ask(server, ("GET", &format!("{MAPS}/{name}")), None)? {
+        let found = match client.ask(server, "GET", &format!("{MAPS}/{name}"), None)? {
             (200, mut values) => values.pop()?,
             (404, _) => Value::Null,
             _ => return None,
@@ -95,7 +95,7 @@ impl Traffic {
         }
     }
 
-    /// Puts the next number in the place of what it has read, again and again.
+    /// Repeatedly reads the object and replaces its value with the next number.
     fn write(&self, client: &Client<'_>, server: u8) {
         while !self.is_over.load(Relaxed) {
             thread::sleep(PAUSE);
@@ -107,10 +107,10 @@ impl Traffic {
                 "metadata": {"name": name, "resourceVersion": found["metadata"]["resourceVersion"]},
             });
             let path = format!("{MAPS}/{name}");
-            let request = if found.is_null() { ("POST", MAPS) } else { ("PUT", &*path) };
+            let (method, target) = if found.is_null() { ("POST", MAPS) } else { ("PUT", &*path) };
             let operation = Operation::Exchange { from: content(&found), to: Some(number) };
             let call = self.history.lock().unwrap().begin(&name, operation);
-            let answer = match client.ask(server, request, Some(&map)) {
+            let answer = match client.ask(server, method, target, Some(&map)) {
                 Some((200 | 201, values)) => {
                     self.acknowledged.fetch_add(1, Relaxed);
                     Answer::Done(revision(&values[0]))
@@ -128,14 +128,14 @@ impl Traffic {
         for server in (1..=servers).cycle().take_while(|_| !self.is_over.load(Relaxed)) {
             thread::sleep(PAUSE);
             let Some((watch, from)) = open else {
-                if let Some((200, list)) = client.ask(server, ("GET", MAPS), None) {
+                if let Some((200, list)) = client.ask(server, "GET", MAPS, None) {
                     let from = revision(&list[0]);
                     open = Some((self.history.lock().unwrap().watch(from), from));
                 }
                 continue;
             };
             let path = format!("{MAPS}?watch=true&timeoutSeconds=1&resourceVersion={from}");
-            for event in client.ask(server, ("GET", &path), None).unwrap_or_default().1 {
+            for event in client.ask(server, "GET", &path, None).unwrap_or_default().1 {
                 let object = &event["object"];
                 if object["code"] == 410 || event["code"] == 410 {
                     open = None;

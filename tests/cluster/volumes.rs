@@ -1,5 +1,5 @@
-//! The data of claims: they stay through new pods, restarts of agents and renamed files, and are
-//! deleted only with approval, and come back from the trash.
+//! PVC data survives new pods, agent restarts and file renames, is deleted only with approval, and
+//! can be restored from the trash.
 
 use serde_json::{Value, json};
 
@@ -62,7 +62,7 @@ fn pvc_data_is_retained_until_deletion_is_approved() {
     assert_ne!(first.name, second.name);
     assert_eq!(second.run(&w, "web", &["cat", "/data/mark"]).1, "kept");
 
-    // A restore from a backup undoes later changes; it is refused while a pod uses the claim.
+    // A restore from a backup undoes later changes; it is rejected while a pod uses the claim.
     let (dir, copy) = (w.server_dir(1), w.path("data.tar"));
     let (dir, copy) = (dir.to_str().unwrap(), copy.to_str().unwrap());
     let key = w.path("backup.key");
@@ -84,8 +84,8 @@ fn pvc_data_is_retained_until_deletion_is_approved() {
     let second = pods(&w, &[1], "shop/web-").remove(0);
     assert_eq!(second.run(&w, "web", &["cat", "/data/mark"]).1, "kept");
 
-    // A commit without the claim is refused; with the trailer it is admitted, and the data go to
-    // the trash, where those that the restore has replaced are already.
+    // A commit that removes the PVC is rejected. With the trailer it is accepted, and the data
+    // moves to the trash, next to the data that the restore replaced.
     let trash = || -> Vec<Value> {
         let list = w.ok(1, &["volume", "list", "-o", "json", "--dir", dir]);
         let lines: Vec<Value> = serde_json::from_str(&list).unwrap();

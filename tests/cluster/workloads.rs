@@ -175,7 +175,8 @@ fn pods_get_the_env_volumes_resources_and_probes_of_their_spec() {
     assert_eq!(std::fs::read_to_string(host.join("mark")).unwrap(), "here", "the node's own file");
 }
 
-/// Values that are sealed in Git are plain in the pods that use them, and in no file of the server.
+/// Values encrypted in Git are decrypted for the pods that use them, and never stored in plaintext
+/// on the server.
 #[test]
 fn sops_secrets_are_decrypted_for_pods_and_never_stored_in_plaintext() {
     let test = "sops_secrets_are_decrypted_for_pods_and_never_stored_in_plaintext";

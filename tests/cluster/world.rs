@@ -1,6 +1,6 @@
 //! A cluster for one test: nodes from `tests/harness/cluster.sh`, a repository, and mainstay's own
-//! verbs, run inside the nodes. Everything is removed when the [`World`] is dropped, also after a
-//! panic.
+//! subcommands, run inside the nodes. Everything is removed when the [`World`] is dropped, also
+//! after a panic.
 //!
 //! Tests of one process create their worlds one after the other: two cores are enough for one
 //! world.
@@ -52,7 +52,7 @@ pub(crate) struct World {
     net: &'static str,
     dir: tempfile::TempDir,
     disks: Mutex<Vec<PathBuf>>,
-    /// The program on each node that does not have this build. What runs goes on.
+    /// The binary for each node that does not use this build. Running processes are unaffected.
     pub(crate) programs: Mutex<BTreeMap<u8, PathBuf>>,
     /// The last field, so dropped last: only then the next world begins.
     _turn: MutexGuard<'static, ()>,
@@ -116,7 +116,7 @@ impl World {
         Some(world)
     }
 
-    /// Mounts a file system of this size at a folder; must run before the nodes boot, or they do
+    /// Mounts a file system of this size at a directory; must run before the nodes boot, or they do
     /// not see it.
     pub(crate) fn small_disk(&self, folder: &Path, megabytes: u32) {
         fs::create_dir_all(folder).unwrap();
@@ -169,17 +169,17 @@ impl World {
         SocketAddr::new(self.own_address(node), 6443).to_string()
     }
 
-    /// The path of a file or folder that every node sees.
+    /// The path of a file or directory that every node sees.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    /// The folder of a node's server.
+    /// The directory of a node's server.
     pub(crate) fn server_dir(&self, node: u8) -> PathBuf {
         self.path(&format!("s{node}"))
     }
 
-    /// The folder of a node's agent.
+    /// The directory of a node's agent.
     pub(crate) fn agent_dir(&self, node: u8) -> PathBuf {
         self.path(&format!("a{node}"))
     }
@@ -205,14 +205,14 @@ impl World {
         other.unwrap_or_else(|| env!("CARGO_BIN_EXE_mainstay").to_owned())
     }
 
-    /// Runs a verb of mainstay inside a node.
+    /// Runs a mainstay subcommand inside a node.
     pub(crate) fn mainstay(&self, node: u8, args: &[&str]) -> Output {
         let program = self.program(node);
         let all = [&[&*program], args].concat();
         self.inside(node, &all).output().unwrap()
     }
 
-    /// Runs a verb that must succeed; returns its stdout.
+    /// Runs a subcommand that must succeed; returns its stdout.
     pub(crate) fn ok(&self, node: u8, args: &[&str]) -> String {
         let output = self.mainstay(node, args);
         let error = String::from_utf8_lossy(&output.stderr);
@@ -220,7 +220,7 @@ impl World {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Runs a verb that must fail; returns its stderr and its exit code.
+    /// Runs a subcommand that must fail; returns its stderr and exit code.
     pub(crate) fn fails(&self, node: u8, args: &[&str]) -> (String, i32) {
         let output = self.mainstay(node, args);
         assert!(!output.status.success(), "mainstay {args:?} should have failed");
@@ -381,7 +381,7 @@ impl World {
 
     // ---- state of the cluster ----
 
-    /// `mainstay status -o json` of a server; `None` when it does not answer.
+    /// `mainstay status -o json` of a server; `None` when it does not respond.
     pub(crate) fn status(&self, node: u8) -> Option<Value> {
         let dir = self.server_dir(node);
         let args = ["status", "-o", "json", "--dir", dir.to_str().unwrap()];
@@ -419,7 +419,7 @@ impl World {
         self.curl(node, &[&own[..], args, &[&format!("https://127.0.0.1:6443{path}")]].concat())
     }
 
-    /// The text of a server's metrics; `None` when it does not answer.
+    /// The text of a server's metrics; `None` when it does not respond.
     pub(crate) fn metrics(&self, node: u8) -> Option<String> {
         self.get(node, "http://127.0.0.1:9345/metrics")
     }
@@ -447,7 +447,7 @@ impl World {
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// Runs curl inside a node; returns the status code (0 without an answer) and the body.
+    /// Runs curl inside a node; returns the status code (0 without a response) and the body.
     pub(crate) fn curl(&self, node: u8, args: &[&str]) -> (u16, String) {
         let usual = ["curl", "-sk", "--max-time", "20", "-w", "\n%{http_code}"];
         let output = self.inside(node, &[&usual[..], args].concat()).output().unwrap();

@@ -26,7 +26,7 @@ const TIME: Duration = Duration::from_millis(250);
 /// here.
 const BYTES_MAX: usize = 64 << 10;
 
-/// Most accepted inputs that are kept to be changed further.
+/// Maximum accepted inputs that are kept to be changed further.
 const KEPT_MAX: usize = 256;
 
 /// Longest input that is kept: longer ones would slow down all later attempts.

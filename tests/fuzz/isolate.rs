@@ -24,13 +24,13 @@ const PASSED: i32 = 42;
 /// The pause between two checks of an input that is still running.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Most bytes of an input that a failure prints; the file has all of them.
+/// Maximum bytes of an input that a failure prints; the file has all of them.
 const PRINTED_BYTES_MAX: usize = 4 << 10;
 
 /// What one input may use, in a build without optimization.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caps {
-    /// Processor time, which a busy machine hardly changes.
+    /// CPU time, which a busy machine hardly changes.
     pub(crate) time: Duration,
     /// Growth of the address space, so that memory counts before it is written.
     pub(crate) memory_bytes: u64,
@@ -78,7 +78,7 @@ pub(super) fn run(name: &str, seed: u64, caps: Caps, target: impl FnOnce(&mut Mo
     );
 }
 
-/// Holds each input to the caps, in the process of a target.
+/// Enforces the caps on each input, in the target's process.
 pub(super) struct Monitor {
     input_file: File,
     gauge: Arc<Gauge>,
@@ -157,7 +157,7 @@ impl Gauge {
     }
 }
 
-/// The processor time of a thread so far; 0 once the thread has ended with a panic.
+/// The CPU time of a thread so far; 0 once the thread has ended with a panic.
 fn processor_nanos(schedstat: &Path) -> u64 {
     let Ok(text) = fs::read_to_string(schedstat) else { return 0 };
     text.split(' ').next().unwrap().parse().unwrap()

@@ -179,7 +179,7 @@ fn quantities() {
     });
 }
 
-/// Sealed files: a damaged file is refused, or has only values that were sealed in it.
+/// Sealed files: a damaged file is rejected, or yields only values that were sealed in it.
 #[test]
 fn sealed_files() {
     let fixture = |name: &str| {

@@ -6,7 +6,7 @@ use render::{MemoryFiles, Options, documents, render, render_kustomization};
 
 use crate::engine::{Caps, feed_text, texts};
 
-/// The files with this extension in a folder of the repository and below it, ordered by path.
+/// The files with this extension in a directory of the repository and below it, ordered by path.
 fn files(folder: &Path, extension: &str) -> Vec<Vec<u8>> {
     let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap();
     let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
@@ -52,7 +52,7 @@ fn manifests() {
     });
 }
 
-/// An input is a layout of `tests/kustomize`: the folder to build, and files below their names.
+/// An input is a layout of `tests/kustomize`: the directory to build, and files below their names.
 #[test]
 fn kustomizations() {
     let without_result = |file: Vec<u8>| {

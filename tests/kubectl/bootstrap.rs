@@ -12,7 +12,7 @@ use super::{
     world::{git, kubectls, until},
 };
 
-/// Writes a configuration with free ports into a folder; returns its path.
+/// Writes a configuration with free ports into a directory; returns its path.
 fn config(dir: &Path) -> String {
     let path = dir.join("server.yaml");
     let (port, metrics) = (testutil::reserve_port(), testutil::reserve_port());
@@ -28,7 +28,7 @@ fn mainstay(args: &[&str]) -> (String, Option<i32>) {
     (String::from_utf8_lossy(&output.stderr).into_owned(), output.status.code())
 }
 
-/// Stops the server of a folder when the test ends, even after a failure.
+/// Stops the server of a directory when the test ends, even after a failure.
 struct Stops<'a>(&'a str);
 
 impl Drop for Stops<'_> {
@@ -37,8 +37,8 @@ impl Drop for Stops<'_> {
     }
 }
 
-/// What must not happen: a first commit in a repository that has commits already, a second cluster
-/// in one folder, or a cluster of a repository that cannot be reached.
+/// Must not create an initial commit in a non-empty repository, a second cluster in one directory,
+/// or a cluster for an unreachable repository.
 #[test]
 fn bootstrap_creates_a_cluster_that_syncs_the_repository() {
     let name = "bootstrap_creates_a_cluster_that_syncs_the_repository";
@@ -62,7 +62,7 @@ fn bootstrap_creates_a_cluster_that_syncs_the_repository() {
     let (output, code) = bootstrap(&url);
     let _stops = Stops(&server_dir);
     assert_eq!(code, Some(0), "{output}");
-    assert!(output.contains("begins with commit"), "{output}");
+    assert!(output.contains("initialized ") && output.contains(" with commit "), "{output}");
     let files = git(&repository, &["ls-tree", "-r", "--name-only", "main"]);
     assert_eq!(files, "README.md\napps/configmap-hello.yaml\ncluster/namespace-apps.yaml");
     let kubeconfig = Path::new(&server_dir).join("kubeconfig");
@@ -137,7 +137,10 @@ fn bootstrap_over_ssh_reports_missing_keys_then_succeeds() {
 
     let (output, code) = bootstrap("client", Some(&known));
     let _stops = Stops(&server_dir);
-    assert!(code == Some(0) && output.contains("begins with commit"), "{code:?}: {output}");
+    assert!(
+        code == Some(0) && output.contains("initialized ") && output.contains(" with commit "),
+        "{code:?}: {output}"
+    );
     until("what happened is told", || {
         git(&repository, &["for-each-ref"]).contains("refs/heads/mainstay/status")
     });

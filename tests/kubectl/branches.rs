@@ -33,8 +33,8 @@ fn notes(world: &World) -> String {
     world.git(&["rev-parse", "refs/notes/mainstay-plan"]).trim().to_owned()
 }
 
-/// What must not happen: a plan that shows a secret, that undoes newer commits of the main branch,
-/// or that is written again without a change.
+/// A plan must not reveal a secret, undo newer commits on the main branch, or be rewritten without
+/// a change.
 #[test]
 fn every_branch_gets_a_git_note_with_its_plan() {
     let name = "every_branch_gets_a_git_note_with_its_plan";
@@ -53,10 +53,10 @@ fn every_branch_gets_a_git_note_with_its_plan() {
         "bad.yaml",
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: b, namespace: free}\nwrong: {}\n",
     );
-    let text = note(&world, &good, "Would be admitted");
+    let text = note(&world, &good, "Would be accepted");
     assert!(text.contains("+ Secret free/s (good.yaml:1)"), "{text}");
     assert!(!text.contains(canary), "{text}");
-    let text = note(&world, &bad, "Would be refused: 1 problem");
+    let text = note(&world, &bad, "Would be rejected: 1 problem");
     assert!(text.contains("bad.yaml:4: wrong"), "{text}");
 
     // The main branch moves on: the plan is made against its new tip, and does not undo the new

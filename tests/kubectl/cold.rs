@@ -8,7 +8,7 @@ use super::world::{World, kubectls};
 /// group.
 const AGGREGATED: (u32, u32) = (1, 27);
 
-/// Most requests of a `kubectl get pods` without a cache: the two discovery documents, the pods,
+/// Maximum requests of a `kubectl get pods` without a cache: the two discovery documents, the pods,
 /// and two to spare for requests that newer versions may add.
 const REQUESTS_MAX: u64 = 5;
 
@@ -30,7 +30,8 @@ fn kubectl_with_an_empty_discovery_cache_needs_few_requests() {
         let program = kubectl.to_str().unwrap();
         let before = answered(&world, program);
         world.kubectl(0, program, &["get", "pods", "-n", "free", "--cache-dir", cache]).unwrap();
-        // The count includes the first request for the metrics, which was counted after its answer.
+        // The count includes the first request for the metrics, which was counted after its
+        // response.
         let requests = answered(&world, program) - before - 1;
         assert!(requests >= 2, "{version:?} asked {requests} times: was it cold?");
         assert!(requests <= REQUESTS_MAX, "{version:?} asked {requests} times");

@@ -79,10 +79,12 @@ fn settled(text: &str) -> String {
     version.replace_all(&time.replace_all(text, "<time>"), "kubectl/<version>").into_owned()
 }
 
-/// Runs kubectl commands one after the other in the folder `files`; returns the output and the
+/// Runs kubectl commands one after the other in the directory `files`; returns the output and the
 /// commit of each command.
 pub(crate) fn typed(
-    (world, kubectl, files): (&World, &Path, &Path),
+    world: &World,
+    kubectl: &Path,
+    files: &Path,
     namespace: &str,
     commands: &[&str],
 ) -> String {
@@ -147,12 +149,12 @@ fn each_kubectl_command_makes_one_commit_with_the_expected_diff() {
         "delete namespace shop --wait=false",
         "create namespace next",
     ];
-    let all = typed((&world, &kubectl, files.path()), "shop", &commands);
+    let all = typed(&world, &kubectl, files.path(), "shop", &commands);
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kubectl/scripts/commits.golden");
     expect_file![golden].assert_eq(&all);
 }
 
-/// What must not happen: a server that accepts a write and then does not show it.
+/// A server that accepts a write must return it on later reads.
 #[test]
 fn write_through_any_server_is_committed_and_readable_there() {
     let name = "write_through_any_server_is_committed_and_readable_there";
@@ -177,7 +179,7 @@ fn write_through_any_server_is_committed_and_readable_there() {
     assert_eq!(ours.lines().count(), 3, "{ours}");
 }
 
-/// What must not happen: a write or a push that is lost because both happen at the same time.
+/// A concurrent write and push must both be preserved.
 #[test]
 fn concurrent_api_writes_and_git_pushes_lose_no_updates() {
     let name = "concurrent_api_writes_and_git_pushes_lose_no_updates";
@@ -197,7 +199,7 @@ fn concurrent_api_writes_and_git_pushes_lose_no_updates() {
                         match world.kubectl(0, "kubectl", &args) {
                             Ok(_) => true,
                             Err(why) => {
-                                assert!(why.contains("keeps moving"), "{why}");
+                                assert!(why.contains("keeps being updated"), "{why}");
                                 false
                             }
                         }
@@ -234,7 +236,7 @@ fn concurrent_api_writes_and_git_pushes_lose_no_updates() {
     assert_eq!(data.matches(&format!(":\"{}\"", rounds - 1)).count(), writers, "{data}");
 }
 
-/// What must not happen: a change in the cluster whose commit the remote refused.
+/// The cluster must not apply a change whose commit the remote rejected.
 #[test]
 fn write_fails_without_effect_when_the_push_fails() {
     let name = "write_fails_without_effect_when_the_push_fails";
@@ -251,7 +253,7 @@ fn write_fails_without_effect_when_the_push_fails() {
     world.hide(true);
     let label = ["label", "deployment", "web", "-n", "shop", "tier=front"];
     let away = world.kubectl(0, "kubectl", &label).unwrap_err();
-    assert!(away.contains("comes from Git") && away.contains("cannot reach"), "{away}");
+    assert!(away.contains("is managed in Git") && away.contains("cannot reach"), "{away}");
     assert_eq!(world.kubectl(0, "kubectl", &replicas).unwrap(), "2");
     world.hide(false);
     world.guard("");
@@ -282,8 +284,8 @@ spec:
     spec: {containers: [{name: web, image: 'web:1'}]}
 ";
 
-/// `kubectl wait` works for commits. What must not happen: a commit that does not run yet counts as
-/// ready, or a workload starts before the workload that it depends on.
+/// `kubectl wait` works for commits. A commit must not be ready before it is applied, and a
+/// workload must not start before its dependency.
 #[test]
 fn kubectl_wait_works_for_commits_and_workloads_wait_for_dependencies() {
     let name = "kubectl_wait_works_for_commits_and_workloads_wait_for_dependencies";
@@ -328,9 +330,9 @@ spec:
   jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: none}]}}}}
 ";
 
-/// A Job that a person starts from a CronJob makes no commit: its template is in Git already. What
-/// must not happen: a Job with another template that passes as a run of the CronJob in a namespace
-/// that refuses writes.
+/// A Job started manually from a CronJob creates no commit, since its template is already in Git.
+/// In a namespace that rejects writes, a Job with a different template must not pass as a run of
+/// the CronJob.
 #[test]
 fn manual_cron_job_run_skips_git_only_if_it_matches_the_template() {
     let name = "manual_cron_job_run_skips_git_only_if_it_matches_the_template";
@@ -357,7 +359,7 @@ fn manual_cron_job_run_skips_git_only_if_it_matches_the_template() {
     world.until("it is told", || kubectl(&events).unwrap().contains("UnexpectedJob"));
 
     // A Job that differs from the CronJob's template is a write of its own, which this namespace
-    // refuses.
+    // rejects.
     let path = get.map(|word| if word == "shop" { "closed" } else { word });
     let uid = kubectl(&path).unwrap();
     kubectl(&run.map(|word| if word == "shop" { "closed" } else { word })).unwrap();
@@ -370,7 +372,7 @@ fn manual_cron_job_run_skips_git_only_if_it_matches_the_template() {
     let path = world.work().join("../forged.yaml");
     fs::write(&path, forged).unwrap();
     let forged = kubectl(&["create", "-f", path.to_str().unwrap()]).unwrap_err();
-    assert!(forged.contains("the cluster takes what it runs from Git"), "{forged}");
+    assert!(forged.contains("the cluster is managed through Git"), "{forged}");
     assert_eq!(newest(&world), head);
     // The CronJob is deleted together with its Jobs.
     world.pushes("nightly.yaml", shop);

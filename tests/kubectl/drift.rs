@@ -49,7 +49,7 @@ fn object_deleted_outside_git_is_recreated_and_reported_as_drift() {
     let warning = warning_event().unwrap();
     assert!(warning.contains(&uid().unwrap()) && warning.contains("lone.yaml:1"), "{warning}");
     assert!(
-        warning.contains("deleted behind Git's back by kubernetes-admin, and made again"),
+        warning.contains("deleted outside of Git by kubernetes-admin; recreated from"),
         "{warning}"
     );
     let metrics = get(&["--raw", "/metrics"]).unwrap();

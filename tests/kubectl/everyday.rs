@@ -1,6 +1,9 @@
 //! Everyday commands, with each kubectl of this machine.
 
-use super::world::{World, kubectls};
+use super::{
+    shared,
+    world::{World, kubectls},
+};
 
 const MAP: &str = "\
 apiVersion: v1
@@ -59,7 +62,7 @@ fn crud_works_with_every_kubectl_version() {
     if all.is_empty() {
         return;
     }
-    let world = World::up(1);
+    let world = shared::world();
     for kubectl in all {
         let kubectl = kubectl.to_str().unwrap().to_owned();
         eprintln!("with {kubectl}");

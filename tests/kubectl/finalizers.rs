@@ -21,8 +21,8 @@ fn patch(world: &World, name: &str, finalizers: &str) -> Result<String, String> 
     world.kubectl(0, "kubectl", &args)
 }
 
-/// What must not happen: a cleanup that is skipped, a cleanup that is requested without end, or a
-/// commit for a field that an operator writes.
+/// Cleanup must not be skipped or requested endlessly, and fields written by an operator must not
+/// be committed.
 #[test]
 fn operator_adds_and_removes_its_finalizer_without_commits() {
     if kubectls("operator_adds_and_removes_its_finalizer_without_commits").is_empty() {
@@ -57,7 +57,7 @@ fn operator_adds_and_removes_its_finalizer_without_commits() {
     assert!(finalizers(&world, "site").is_err(), "it stays away");
 }
 
-/// What must not happen: an object that cannot be deleted because its file names a finalizer.
+/// A finalizer in the manifest must not make the object undeletable.
 #[test]
 fn finalizer_in_a_manifest_is_not_reapplied_after_removal() {
     if kubectls("finalizer_in_a_manifest_is_not_reapplied_after_removal").is_empty() {

@@ -1,4 +1,4 @@
-//! A freeze: starting it, being held by it, and ending it.
+//! Starting a freeze, being blocked by it, and ending it.
 
 use std::{fs, process::Command};
 
@@ -14,8 +14,8 @@ fn map(name: &str) -> String {
     format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}, namespace: free}}\n")
 }
 
-/// What must not happen: a change that gets in, by push or by kubectl; a freeze that cannot be
-/// ended because a commit waits for its end; a freeze that outlives its time.
+/// A freeze must block changes by push and kubectl, be removable while a commit is blocked by it,
+/// and expire on time.
 #[test]
 fn freeze_blocks_changes_until_thawed_or_expired() {
     let name = "freeze_blocks_changes_until_thawed_or_expired";
@@ -33,7 +33,7 @@ fn freeze_blocks_changes_until_thawed_or_expired() {
 
     let wrote = world.kubectl(0, "kubectl", &["label", "cm", "owned", "-n", "free", "x=y"]);
     let refused = wrote.unwrap_err();
-    assert!(refused.contains("the freeze freeze holds it until"), "{refused}");
+    assert!(refused.contains("blocked by freeze freeze until"), "{refused}");
     assert!(refused.contains("the audit"), "{refused}");
     world.pushes("one.yaml", &map("one"));
     let held = git(&world.work(), &["rev-parse", "HEAD"]);
@@ -48,7 +48,8 @@ fn freeze_blocks_changes_until_thawed_or_expired() {
         let args = ["notes", "--ref=mainstay", "show", &held];
         let repository = world.work().join("../repo.git");
         let shown = Command::new("git").args(args).current_dir(repository).output().unwrap();
-        String::from_utf8_lossy(&shown.stdout).starts_with("Held (Frozen): the freeze freeze")
+        String::from_utf8_lossy(&shown.stdout)
+            .starts_with("Held (Frozen): blocked by freeze freeze")
     });
 
     // The commit that ends the freeze is made on top of the held commit: both are admitted.
@@ -56,7 +57,7 @@ fn freeze_blocks_changes_until_thawed_or_expired() {
     assert_eq!(code, Some(0), "{output}");
     world.until("what waited is admitted", || there("one"));
     let (output, code) = mainstay(&world, &["thaw"]);
-    assert!(code == Some(2) && output.contains("there is no freeze freeze"), "{output}");
+    assert!(code == Some(2) && output.contains("freeze freeze not found"), "{output}");
 
     // A freeze of one namespace, which ends when its time is over, without a command.
     git(&world.work(), &["pull", "--quiet", "--rebase", "../repo.git", "main"]);
@@ -75,9 +76,8 @@ fn freeze_blocks_changes_until_thawed_or_expired() {
     assert!(fs::read_dir(world.work()).unwrap().count() > 3);
 }
 
-/// A freeze holds the commits of a team's source, and `--source` shows the state of that source
-/// alone. What must not happen: a commit that runs during the freeze, or that still waits after the
-/// freeze.
+/// A freeze blocks the commits of a team's source, and `--source` shows only that source's state. A
+/// commit must not be applied during the freeze or stay blocked after it.
 #[test]
 fn cluster_freeze_blocks_commits_of_a_team_source() {
     if kubectls("cluster_freeze_blocks_commits_of_a_team_source").is_empty() {
@@ -107,7 +107,7 @@ fn cluster_freeze_blocks_commits_of_a_team_source() {
     };
     world.until("the team runs", || waits(&first, "30s").1 == Some(0));
     let (output, code) = mainstay(&world, &["history", "--source", "nobody"]);
-    assert!(code == Some(2) && output.contains("there is no source nobody"), "{output}");
+    assert!(code == Some(2) && output.contains("source nobody not found"), "{output}");
 
     let args = ["freeze", "--for", "2h", "--reason", "the audit", "--source", "team"];
     let (output, code) = mainstay(&world, &args);
@@ -123,7 +123,7 @@ fn cluster_freeze_blocks_commits_of_a_team_source() {
     assert!(status.contains("source team file://") && status.contains("the audit"), "{status}");
     let there = || world.kubectl(0, "kubectl", &["get", "cm", "two", "-n", "free"]).is_ok();
     assert!(!there());
-    // The main source goes on: the freeze is for the team's source only.
+    // The main source keeps syncing: the freeze applies only to the team's source.
     world.pushes("three.yaml", &map("three"));
     let args = ["get", "cm", "three", "-n", "free"];
     world.until("main goes on", || world.kubectl(0, "kubectl", &args).is_ok());

@@ -126,7 +126,7 @@ fn kubeconfig(dir: &Path, server: &Server, token: &str) -> std::path::PathBuf {
     file
 }
 
-/// Must not happen: an ID token for another program counts, or one that is good does not.
+/// An ID token for another client must be rejected, and a valid one accepted.
 #[test]
 fn users_authenticate_with_oidc_tokens() {
     let kubectls = kubectls("users_authenticate_with_oidc_tokens");
@@ -187,7 +187,7 @@ fn users_authenticate_with_oidc_tokens() {
     };
     assert!(count("done") >= 4.0 && count("refused") >= 3.0, "{metrics}");
     let log = world.stop(0);
-    assert!(log.contains("login refused") && log.contains("it is made for"), "{log}");
+    assert!(log.contains("login refused") && log.contains("the token's audience"), "{log}");
 }
 
 #[test]

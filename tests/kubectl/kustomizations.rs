@@ -39,7 +39,7 @@ configMapGenerator:
   literals: [mode=fast]
 ";
 
-/// What must not happen: a repository that refuses writes because a kustomization lists its files.
+/// A repository must accept writes even when a kustomization lists its files.
 #[test]
 fn kubectl_writes_work_on_objects_of_a_kustomization() {
     let name = "kubectl_writes_work_on_objects_of_a_kustomization";
@@ -67,7 +67,7 @@ fn kubectl_writes_work_on_objects_of_a_kustomization() {
         "delete deployment hello",
     ];
     let files = tempfile::tempdir().unwrap();
-    let all = typed((&world, &kubectl, files.path()), "default", &commands);
+    let all = typed(&world, &kubectl, files.path(), "default", &commands);
     let golden = "tests/kubectl/scripts/kustomizations.golden";
     expect_file![Path::new(env!("CARGO_MANIFEST_DIR")).join(golden)].assert_eq(&all);
 
@@ -84,8 +84,7 @@ fn kubectl_writes_work_on_objects_of_a_kustomization() {
     assert!(why.starts_with(&location) && why.contains("includeSelectors: false"), "{why}");
 }
 
-/// What must not happen: a cluster whose first commit has to be a push, or whose last object cannot
-/// be deleted by name.
+/// The first commit must not require a push, and the last object must be deletable by name.
 #[test]
 fn first_write_creates_the_initial_commit_and_the_last_object_can_be_deleted() {
     let name = "first_write_creates_the_initial_commit_and_the_last_object_can_be_deleted";

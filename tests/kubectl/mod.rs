@@ -30,6 +30,7 @@ mod secrets;
 mod servers;
 mod serverside;
 mod settings;
+mod shared;
 mod sources;
 mod strangers;
 mod supervision;

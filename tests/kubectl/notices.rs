@@ -1,5 +1,5 @@
-//! Git hosts and chats get notices of each commit's state. Fakes stand in for their APIs, and
-//! refuse the requests that the real ones refuse.
+//! Git hosts and chats are notified of each commit's state. Fake APIs reject the same requests as
+//! the real ones.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ const SECRET: &str = "hook-canary-4712";
 /// One delivery: path, headers, body.
 type Delivery = (String, HeaderMap, Vec<u8>);
 
-/// A server that records the requests that are posted to it, and refuses the first ones.
+/// A server that records the requests that are posted to it, and rejects the first ones.
 struct Fake {
     port: u16,
     received: Arc<Mutex<Vec<Delivery>>>,
@@ -125,8 +125,8 @@ fn deliveries(fake: &Fake) -> BTreeSet<String> {
     received.iter().map(|(_, body)| body["delivery"].as_str().unwrap().to_owned()).collect()
 }
 
-/// What must not happen: a state that a host does not know; a notice that is lost because a host
-/// was down or a leader died; a token in a log.
+/// Guards against unsupported states, notifications lost to a host outage or leader failure, and
+/// tokens in logs.
 #[test]
 fn git_hosts_and_chats_are_notified_of_commit_status() {
     let name = "git_hosts_and_chats_are_notified_of_commit_status";
@@ -157,7 +157,7 @@ fn git_hosts_and_chats_are_notified_of_commit_status() {
             .map(|(_, body)| body[field].as_str().unwrap().to_owned())
             .collect::<Vec<_>>()
     };
-    let hear = |commit: &str, last: [&str; 3]| {
+    let record_message = |commit: &str, last: [&str; 3]| {
         let paths = [
             format!("/github/repos/o/r/statuses/{commit}"),
             format!("/gitlab/api/v4/projects/7/statuses/{commit}"),
@@ -169,7 +169,7 @@ fn git_hosts_and_chats_are_notified_of_commit_status() {
             });
         }
     };
-    hear(&commit(), ["success", "success", "success"]);
+    record_message(&commit(), ["success", "success", "success"]);
     let healthy = |(_, body): &(_, Value)| body["state"] == "Healthy";
     world.until("the hook hears it, too", || fake.to("/hook/x").last().is_some_and(healthy));
     let (headers, body) = fake.to("/hook/x").pop().unwrap();
@@ -178,7 +178,7 @@ fn git_hosts_and_chats_are_notified_of_commit_status() {
     assert_eq!(headers["mainstay-delivery"], body["delivery"].as_str().unwrap());
 
     world.pushes("bad.yaml", "kind: Nonsense\n");
-    hear(&commit(), ["error", "failed", "error"]);
+    record_message(&commit(), ["error", "failed", "error"]);
     world.until("the chat hears it", || {
         let received = fake.to("/chat/T0/B0/canary-4713");
         received.iter().any(|(_, body)| {
@@ -196,7 +196,7 @@ fn git_hosts_and_chats_are_notified_of_commit_status() {
     git(&world.work(), &["rm", "--quiet", "bad.yaml"]);
     let good = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: m, namespace: free}\n";
     world.pushes("good.yaml", good);
-    hear(&commit(), ["success", "success", "success"]);
+    record_message(&commit(), ["success", "success", "success"]);
     world.until("the hook hears it", || deliveries(&fake).len() > before.len());
     let mut words = BTreeMap::new();
     for (_, body) in fake.to("/hook/x") {

@@ -15,8 +15,8 @@ const ONCE: &str = "kustomize.toolkit.fluxcd.io/ssa: IfNotPresent";
 const KEPT: &str = "argocd.argoproj.io/sync-options: Prune=false";
 const ALSO_KEPT: &str = "kustomize.toolkit.fluxcd.io/prune: disabled";
 
-/// What must not happen: an object that is deleted although its annotation keeps it, or an object
-/// that Git creates only once and later overwrites.
+/// An object annotated to be kept must not be pruned, and a create-only object must not be
+/// overwritten.
 #[test]
 fn prune_disabled_and_create_only_annotations_are_honored() {
     let name = "prune_disabled_and_create_only_annotations_are_honored";
@@ -38,7 +38,7 @@ fn prune_disabled_and_create_only_annotations_are_honored() {
         ["kept", "also", "gone"].iter().all(|name| has(name, "a")) && has("once", "one")
     });
 
-    // A change in Git is not applied. A change by kubectl makes no commit, and stays.
+    // A change in Git is not applied. A change by kubectl creates no commit, and stays.
     world.pushes("options.yaml", &(all("two") + &map("gone", "a: b", "b")));
     world.until("the second commit runs", || has("gone", "b"));
     assert!(has("once", "one"), "it was there already: {:?}", text("once"));
@@ -55,7 +55,7 @@ fn prune_disabled_and_create_only_annotations_are_honored() {
     world.until("what says nothing is gone", || text("gone").is_err());
     assert!(has("kept", "a") && has("also", "a") && has("once", "two"));
     let status = String::from_utf8(world.asks(&["status"]).stdout).unwrap();
-    assert!(status.contains("ConfigMap free/kept stays"), "{status}");
+    assert!(status.contains("ConfigMap free/kept is not pruned"), "{status}");
     let adopted = world.asks(&["adopt", "cm/kept", "--namespace", "free"]);
     assert!(adopted.status.success(), "{}", String::from_utf8_lossy(&adopted.stderr));
     let file = world.git(&["show", "HEAD:free/configmap-kept.yaml"]);

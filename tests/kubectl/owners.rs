@@ -1,7 +1,10 @@
-//! Objects that programs create in a namespace of Git: they make no commits, and are deleted with
+//! Objects that programs create in a namespace of Git: they create no commits, and are deleted with
 //! their owner.
 
-use super::world::{World, kubectls};
+use super::{
+    shared,
+    world::{World, kubectls},
+};
 
 fn map(name: &str, metadata: &str) -> String {
     format!(
@@ -9,7 +12,7 @@ fn map(name: &str, metadata: &str) -> String {
     )
 }
 
-/// What must not happen: a child that loses the reference to its owner, or that outlives its owner.
+/// A child must not lose its owner reference or outlive its owner.
 #[test]
 fn owned_objects_are_not_committed_and_are_garbage_collected() {
     if kubectls("owned_objects_are_not_committed_and_are_garbage_collected").is_empty() {
@@ -48,18 +51,25 @@ fn owned_objects_are_not_committed_and_are_garbage_collected() {
     world.until("the child goes with its owner", || of("child").is_err());
 }
 
-/// What must not happen: a commit each second, for as long as a program holds a leader lock.
+/// A client that holds a leader lock must not cause a commit every second.
 #[test]
 fn leader_election_locks_and_helm_releases_are_not_committed() {
     if kubectls("leader_election_locks_and_helm_releases_are_not_committed").is_empty() {
         return;
     }
-    let world = World::up(1);
-    let kubectl = |args: &[&str]| world.kubectl(0, "kubectl", args).unwrap();
-    let create = |text: &str| world.feed(0, "kubectl", &["create", "-f", "-"], text).unwrap();
+    let world = shared::world();
+    let namespace = shared::namespace(&world, "locks");
+    let scope = ["-n", namespace];
+    let kubectl =
+        |args: &[&str]| world.kubectl(0, "kubectl", &[&scope[..], args].concat()).unwrap();
+    let create_args = ["create", "-n", namespace, "-f", "-"];
+    let create = |text: &str| world.feed(0, "kubectl", &create_args, text).unwrap();
+    // Other tests move the tip of the branch, so only the commits of this namespace count.
+    let commits = || world.git(&["rev-list", "HEAD", "--", namespace]);
     let leader = "control-plane.alpha.kubernetes.io/leader";
     create(&map("settings", ""));
-    let tip = world.git(&["rev-parse", "HEAD"]);
+    let before = commits();
+    assert_eq!(before.lines().count(), 1, "an ordinary ConfigMap is committed");
     create(&map("lock", &format!(", annotations: {{{leader}: me}}")));
     let endpoints = map("lock", &format!(", annotations: {{{leader}: me}}"));
     create(&endpoints.replace("ConfigMap", "Endpoints").replace("data: {a: b}\n", ""));
@@ -76,5 +86,5 @@ fn leader_election_locks_and_helm_releases_are_not_committed() {
     kubectl(&["label", "secret", "sh.helm.release.v1.demo.v1", "status=deployed"]);
     kubectl(&["delete", "secret,cm", "sh.helm.release.v1.demo.v1"]);
     kubectl(&["delete", "cm,endpoints", "lock"]);
-    assert_eq!(world.git(&["rev-parse", "HEAD"]), tip);
+    assert_eq!(commits(), before);
 }

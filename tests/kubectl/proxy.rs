@@ -91,7 +91,7 @@ impl Seen {
     }
 }
 
-/// Forwards a request and streams the answer back.
+/// Forwards a request and streams the response back.
 async fn ask(behind: Behind, request: Request<Incoming>) -> anyhow::Result<Response<Body>> {
     let stream = TcpStream::connect(&behind.address).await?;
     let name = ServerName::try_from("127.0.0.1")?;

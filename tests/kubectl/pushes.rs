@@ -1,4 +1,4 @@
-//! The Git server refuses a push that the cluster would refuse: git prints the reason to the
+//! The Git server rejects a push that the cluster would reject: git prints the reason to the
 //! author.
 
 use std::{fs, path::Path, process::Command};
@@ -20,7 +20,7 @@ fn guarded(world: &World, more: &str) {
 }
 
 /// Commits a file and pushes it to `to`; returns git's output, and whether the push was accepted. A
-/// refused commit is removed again.
+/// rejected commit is removed again.
 fn push(work: &Path, to: &str, file: &str, text: &str) -> (String, bool) {
     fs::write(work.join(file), text).unwrap();
     git(work, &["add", "."]);
@@ -41,9 +41,8 @@ fn map(name: &str) -> String {
     format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}, namespace: free}}\n")
 }
 
-/// What must not happen: a commit on the branch that the cluster refuses; a secret's value in the
-/// output of git; a push that is refused because the cluster is down; a commit of mainstay that its
-/// own hook refuses.
+/// Guards against invalid commits on the branch, secret values in git's output, pushes rejected
+/// because the cluster is down, and the hook rejecting mainstay's own commits.
 #[test]
 fn pre_receive_hook_rejects_invalid_pushes_with_file_and_line() {
     let name = "pre_receive_hook_rejects_invalid_pushes_with_file_and_line";
@@ -62,7 +61,7 @@ fn pre_receive_hook_rejects_invalid_pushes_with_file_and_line() {
         let (output, taken) = push(&work, url, "bad.yaml", &bad);
         assert!(!taken, "{output}");
         assert!(output.contains("remote: mainstay: bad.yaml:4: wrong"), "{output}");
-        assert!(output.contains("the cluster would refuse this commit: 1 problem"), "{output}");
+        assert!(output.contains("the cluster would reject this commit: 1 problem"), "{output}");
         assert_eq!(world.git(&["rev-parse", "main"]), before);
         let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: s, namespace: free}\n\
                       data: {k: Y2FuYXJ5}\n";
@@ -72,7 +71,7 @@ fn pre_receive_hook_rejects_invalid_pushes_with_file_and_line() {
         let line = format!("remote: mainstay: + ConfigMap free/good{at} (good{at}.yaml:1)");
         assert!(output.contains(&line), "{output}");
         let (output, taken) = push(&work, url, &format!("s{at}.yaml"), secret);
-        // The second push has the same Secret again, and a duplicate is refused.
+        // The second push has the same Secret again, and a duplicate is rejected.
         assert_eq!(taken, at == 0, "{output}");
         assert!(!output.contains("Y2FuYXJ5"), "{output}");
     }

@@ -19,8 +19,8 @@ spec:
     spec: {containers: [{name: c, image: none}]}
 ";
 
-/// What must not happen: a branch that accepts no writes any more because the cluster refuses its
-/// own revert, or deleted objects that come back although their deletion was approved.
+/// The cluster must not block writes to the branch by rejecting its own revert, or restore objects
+/// whose deletion was approved.
 #[test]
 fn a_revert_is_admitted_whatever_was_deleted_before_it() {
     if kubectls("a_revert_is_admitted_whatever_was_deleted_before_it").is_empty() {

@@ -118,8 +118,8 @@ fn the_preview_of_a_rollback_warns_of_its_risks() {
     world.rolls_out("db.yaml", &database(0, "db:2"));
     world.kubectl(0, "kubectl", &["rollout", "restart", "deployment/db"]).unwrap();
     let (_, preview) = world.run(&["rollback", "--dry-run"]);
-    let hint = format!("only operational writes; `mainstay rollback {}`", &first[..7]);
-    assert!(preview.contains(&hint) && !preview.contains("converted"), "{preview}");
+    let hint = format!("only reverts operational writes; `mainstay rollback {}`", &first[..7]);
+    assert!(preview.contains(&hint) && !preview.contains("migrated"), "{preview}");
     let (_, preview) = world.run(&["rollback", "--dry-run", &first]);
     assert!(preview.contains("db would run an earlier image"), "{preview}");
     assert!(!preview.contains("operational") && !preview.contains("failed"), "{preview}");
@@ -180,11 +180,11 @@ fn writes_during_a_git_outage_are_pushed_by_the_next_leader() {
     world.rolls_out("web.yaml", &deployment("web", 0, "web:2"));
     world.hide(true);
     let (is_ok, text) = world.run(&["rollback"]);
-    assert!(is_ok && text.contains("applied, and not pushed yet"), "{text}");
+    assert!(is_ok && text.contains("applied but not pushed yet"), "{text}");
     world.kubectl(1, "kubectl", &["scale", "deployment/web", "--replicas=2"]).unwrap();
     assert!(world.kubectl(1, "kubectl", &["create", "configmap", "note"]).is_err());
     let (_, status) = world.run(&["status"]);
-    assert_eq!(status.matches("is applied and not pushed yet").count(), 2, "{status}");
+    assert_eq!(status.matches("is applied but not pushed yet").count(), 2, "{status}");
 
     let leader = world.leader();
     world.kill(leader);
@@ -268,7 +268,7 @@ fn a_hook_cannot_be_deleted_while_a_workload_waits_for_it() {
     let tip = world.tip();
     world.until("the commit is admitted", || world.field(0, "deployment/web", IMAGE) == "web:2");
     let refusal = world.kubectl(0, "kubectl", &["delete", "job/slow"]).unwrap_err();
-    assert!(refusal.contains("Deployment default/web waits for the hook"), "{refusal}");
+    assert!(refusal.contains("Deployment default/web is waiting for hook"), "{refusal}");
     assert_eq!(world.tip(), tip);
     let (is_ok, text) = world.run(&["rollback"]);
     assert!(is_ok && world.field(0, "deployment/web", IMAGE) == "web:1", "{text}");
@@ -288,7 +288,7 @@ fn an_approval_of_other_changes_does_not_cover_a_refused_deletion() {
     fs::write(world.work().join("all.yaml"), deployment("web", 0, "web:2")).unwrap();
     world.pushes_approved("Update web");
     let (is_ok, text) = world.run(&["wait", "--commit", &world.tip(), "--timeout", "100s"]);
-    assert!(!is_ok && text.contains(&format!("{} was refused", &careless[..7])), "{text}");
+    assert!(!is_ok && text.contains(&format!("{} was rejected", &careless[..7])), "{text}");
     assert_eq!(world.field(0, "pvc/orders", ".metadata.name"), "orders");
     let (is_ok, text) = world.run(&["approve", "--reason", "the orders are archived"]);
     assert!(is_ok, "{text}");
@@ -341,7 +341,7 @@ fn a_write_over_the_storage_quota_pushes_nothing() {
     };
     let (before, error) =
         ["a", "b", "c"].into_iter().find_map(create).expect("one is over the quota");
-    assert!(error.contains("its quota is 1 MiB"), "{error}");
+    assert!(error.contains("its storage quota is 1 MiB"), "{error}");
     assert_eq!(world.tip(), before);
     world.kubectl(0, "kubectl", &["delete", "configmap", "a"]).unwrap();
 }

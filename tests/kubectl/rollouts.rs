@@ -46,8 +46,7 @@ spec:
     spec: {containers: [{name: old, image: \"old:1\"}]}
 ";
 
-/// What must not happen: a version that `undo` does not find, or that `undo` restores without a
-/// commit.
+/// `undo` must find each revision and restore it with a commit.
 #[test]
 fn rollout_history_and_undo_use_controller_revisions_and_commits() {
     let name = "rollout_history_and_undo_use_controller_revisions_and_commits";
@@ -63,7 +62,7 @@ fn rollout_history_and_undo_use_controller_revisions_and_commits() {
     };
     let mut all = String::new();
     let mut does = |commands: &[&str]| {
-        all += &typed((&world, &kubectl, files.path()), "shop", commands);
+        all += &typed(&world, &kubectl, files.path(), "shop", commands);
     };
     versions(2);
     does(&[

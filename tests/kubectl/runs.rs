@@ -13,7 +13,7 @@ spec:
   containers: [{name: c, image: none}]
 ";
 
-/// What must not happen: a deleted Pod whose command runs once more.
+/// The command of a deleted Pod must not run again.
 #[test]
 fn manually_created_pod_is_not_recreated_after_deletion() {
     if kubectls("manually_created_pod_is_not_recreated_after_deletion").is_empty() {
@@ -41,7 +41,10 @@ fn manually_created_pod_is_not_recreated_after_deletion() {
     let args = ["delete", "pod", "kept", "--wait=false"].map(str::to_owned);
     let (output, code) = world.exits("kubectl".as_ref(), &world.work(), &args);
     assert_eq!(code, 0, "{output}");
-    assert!(output.contains("it comes back: default/pod-kept.yaml:1"), "{output}");
+    assert!(
+        output.contains("the pod will be recreated: it is defined at default/pod-kept.yaml:1"),
+        "{output}"
+    );
     world.until("it is made again", || uid().is_ok_and(|uid| uid != first));
     // The pass that restored it would have restored the pods that were deleted earlier.
     assert_eq!(kubectl(&["get", "pods", "-o", "name"]).unwrap(), "pod/kept\n");

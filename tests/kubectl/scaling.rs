@@ -1,4 +1,4 @@
-//! Autoscalers scale workloads without `replicas` in Git, and make no commits; people change
+//! Autoscalers scale workloads without `replicas` in Git, and create no commits; people change
 //! `replicas` in Git.
 
 use super::world::{World, kubectls};
@@ -27,8 +27,7 @@ subjects: [{kind: ServiceAccount, name: scaler, namespace: shop}]
 /// The user of an autoscaler.
 const SCALER: &str = "--as=system:serviceaccount:shop:scaler";
 
-/// What must not happen: a commit of a program every few seconds, or a push that undoes the
-/// scaling.
+/// An autoscaler must not cause a commit every few seconds, and a push must not undo its scaling.
 #[test]
 fn autoscaling_needs_no_commit_when_git_omits_replicas() {
     if kubectls("autoscaling_needs_no_commit_when_git_omits_replicas").is_empty() {
@@ -62,19 +61,19 @@ fn autoscaling_needs_no_commit_when_git_omits_replicas() {
 
     // A person sets the number: from then on it is in the file.
     let refused = run("scale deployment web --replicas=1").unwrap_err();
-    assert!(refused.contains("write `replicas: 1` there"), "{refused}");
+    assert!(refused.contains("add `replicas: 1` to the manifest"), "{refused}");
     run("scale deployment web --replicas=3").unwrap();
     runs("3", "web:3");
     let lines = world.git(&["show", "--format=", "-U0", "HEAD"]);
     assert!(lines.contains("+  replicas: 3"), "{lines}");
     let tip_before = tip();
     let refused = run(&format!("scale deployment web --replicas=5 {SCALER}")).unwrap_err();
-    assert!(refused.contains("take `replicas` out of there"), "{refused}");
+    assert!(refused.contains("remove `replicas` there"), "{refused}");
     assert_eq!(tip(), tip_before);
 }
 
-/// What must not happen: a commit that halves the pods of a workload that an autoscaler has scaled,
-/// because the file still has the first number.
+/// A commit must not scale down an autoscaled workload because the file still has the initial
+/// replica count.
 #[test]
 fn commits_do_not_override_replicas_managed_by_an_hpa() {
     if kubectls("commits_do_not_override_replicas_managed_by_an_hpa").is_empty() {
@@ -111,7 +110,7 @@ fn commits_do_not_override_replicas_managed_by_an_hpa() {
     world.pushes("web.yaml", &web.replace("replicas: 2", "replicas: 6"));
     runs("6", "web:1");
     let refused = run("scale deployment web --replicas=7").unwrap_err();
-    assert!(refused.contains("change minReplicas or maxReplicas"), "{refused}");
+    assert!(refused.contains("change its minReplicas or maxReplicas"), "{refused}");
     run("scale deployment web --replicas=0").unwrap();
     runs("0", "web:1");
     run("scale deployment web --replicas=2").unwrap();
@@ -119,7 +118,7 @@ fn commits_do_not_override_replicas_managed_by_an_hpa() {
     run("set image deployment/web web=web:2").unwrap();
     runs("4", "web:2");
 
-    // Without an autoscaler the number in the file counts again.
+    // Without an autoscaler, the replica count in the file applies again.
     run("delete hpa web").unwrap();
     runs("2", "web:2");
 }

@@ -22,7 +22,8 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Servers that open sealed Secrets and write an audit log, and a folder for plain files.
+/// Servers that decrypt sealed Secrets and write an audit log, and a directory for unencrypted
+/// files.
 pub(crate) struct Sealed {
     pub(crate) world: World,
     desk: tempfile::TempDir,
@@ -107,7 +108,7 @@ fn secret(password: &str) -> String {
     )
 }
 
-/// Every file below a folder that contains one of the texts; `git cat-file` reads Git's objects.
+/// Every file below a directory that contains one of the texts; `git cat-file` reads Git's objects.
 fn holding(dir: &Path, needles: &[String], found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).unwrap().flatten() {
         let (path, kind) = (entry.path(), entry.file_type().unwrap());
@@ -167,7 +168,7 @@ fn sops_secret_is_readable_only_with_permission_and_never_stored_in_plaintext() 
     sealed.refused(&["get", "secret", "db", "-n", "free", "--as", "eve"], "forbidden");
     let table = sealed.kubectl(0, &["get", "secret", "db", "-n", "free"]).unwrap();
     assert!(table.contains("Opaque") && !table.contains(CANARY), "{table}");
-    // The output of mainstay's verbs has no values.
+    // The output of mainstay's subcommands has no values.
     for args in [
         ["why", "secret/db", "--namespace", "free"].as_slice(),
         &["plan", "main"],
@@ -186,7 +187,7 @@ fn sops_secret_is_readable_only_with_permission_and_never_stored_in_plaintext() 
     let wrong = sealed.seal(&secret(CANARY), &[]).replace("name: db", "name: other");
     world.pushes("db.yaml", &wrong);
     world.until("a file that was changed is refused", || {
-        sealed.kubectl(0, &["get", "commits", "-o", "json"]).unwrap().contains("was changed after")
+        sealed.kubectl(0, &["get", "commits", "-o", "json"]).unwrap().contains("was modified after")
     });
     let refusals = sealed.kubectl(0, &["get", "commits", "-o", "json"]).unwrap();
     for printed in [metrics, events, commits, refusals] {
@@ -194,7 +195,7 @@ fn sops_secret_is_readable_only_with_permission_and_never_stored_in_plaintext() 
     }
     world.until("the status branch tells of the refusal", || {
         let log = world.git(&["log", "--notes=mainstay", "--all", "--format=%B%N"]);
-        log.contains("was changed after")
+        log.contains("was modified after")
     });
     let mut found = Vec::new();
     holding(&sealed.dir(), &control, &mut found);
@@ -233,7 +234,7 @@ fn sops_secret_stays_encrypted_and_cannot_be_copied_under_another_name() {
     let mut stolen = stolen.objects[0].object.value();
     stolen["metadata"]["name"] = "mine".into();
     let made = world.feed(0, "kubectl", &["create", "-f", "-"], &stolen.to_string());
-    assert!(made.unwrap_err().contains("written out of sealed files alone"));
+    assert!(made.unwrap_err().contains("can only be set from a sealed file"));
     let plain = "apiVersion: v1\nkind: Secret\nmetadata: {name: mine, namespace: free}\n";
     world.feed(0, "kubectl", &["create", "-f", "-"], plain).unwrap();
     let mark = format!(
@@ -242,14 +243,14 @@ fn sops_secret_stays_encrypted_and_cannot_be_copied_under_another_name() {
     );
     sealed.refused(
         &["annotate", "secret", "mine", "-n", "free", &mark],
-        "written out of sealed files alone",
+        "can only be set from a sealed file",
     );
     // The Secret is sealed for a key that the cluster does not have.
     let other = mainstay::sops::generate("now").1;
     world.pushes("db.yaml", &sealed.seal(&secret(CANARY), &["--recipient", &other]));
     world.until("what nobody can open is refused", || {
         let commits = sealed.kubectl(0, &["get", "commits", "-o", "json"]).unwrap();
-        commits.contains(&format!("it is sealed for {other}")) && commits.contains("db.yaml")
+        commits.contains(&format!("sealed for {other}")) && commits.contains("db.yaml")
     });
     assert_eq!(sealed.password(0), CANARY, "what runs stays");
     assert_eq!(sealed.kubectl(0, &["get", "--raw", "/readyz/sealed"]).unwrap().trim(), "ok");
@@ -267,5 +268,5 @@ fn sops_secret_stays_encrypted_and_cannot_be_copied_under_another_name() {
     assert!(sealed.password(0).starts_with("ENC[AES256_GCM,"), "{}", sealed.password(0));
     let log = fs::read_to_string(sealed.dir().join("s0/server.log")).unwrap();
     let line = log.lines().rfind(|line| line.contains("stays sealed")).unwrap();
-    assert!(line.contains("db.yaml") && line.contains("it is sealed for age1"), "{line}");
+    assert!(line.contains("db.yaml") && line.contains("sealed for age1"), "{line}");
 }

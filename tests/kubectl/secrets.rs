@@ -9,7 +9,7 @@ use super::{
 
 const PLACE: &str = "HEAD:default/secret-db.yaml";
 
-/// What must not happen: a readable password in Git, or a password that is lost on the way.
+/// The password must not be readable in Git or lost in transit.
 #[test]
 fn secret_is_encrypted_in_git_on_create_and_update() {
     if kubectls("secret_is_encrypted_in_git_on_create_and_update").is_empty() {
@@ -88,7 +88,7 @@ fn new_cluster_encrypts_secrets_and_every_server_decrypts_them() {
     }
 }
 
-/// What must not happen: a refusal without a solution, in an old cluster that has no key yet.
+/// In an old cluster without a key, the rejection must suggest a fix.
 #[test]
 fn secret_without_an_age_key_is_rejected_with_a_keygen_hint() {
     if kubectls("secret_without_an_age_key_is_rejected_with_a_keygen_hint").is_empty() {

@@ -1,12 +1,15 @@
 //! Server-side apply of objects that Git owns: the field manager of each field is kept.
 
-use super::world::{World, kubectls};
+use super::{
+    shared,
+    world::{World, kubectls},
+};
 
 fn settings(data: &str) -> String {
     format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: settings}}\ndata: {data}\n")
 }
 
-/// What must not happen: a conflict of a manager with itself, or a conflict that is not reported.
+/// A field manager must not conflict with itself, and real conflicts must be reported.
 #[test]
 fn server_side_apply_conflicts_only_with_other_field_managers() {
     if kubectls("server_side_apply_conflicts_only_with_other_field_managers").is_empty() {
@@ -46,22 +49,25 @@ fn server_side_apply_conflicts_only_with_other_field_managers() {
     assert_eq!(data(), "{\"mode\":\"five\"}");
 }
 
-/// What must not happen: a Deployment that begins at another generation than it would without Git.
+/// A Deployment must start at the same generation as it would without Git.
 #[test]
 fn applied_object_starts_at_generation_one() {
     if kubectls("applied_object_starts_at_generation_one").is_empty() {
         return;
     }
-    let world = World::up(1);
+    let world = shared::world();
+    let namespace = shared::namespace(&world, "generations");
+    let apply = ["apply", "-n", namespace, "-f", "-"];
     let web = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\nspec:\n  selector: \
                {matchLabels: {app: web}}\n  template:\n    metadata: {labels: {app: web}}\n    \
                spec: {containers: [{name: web, image: 'web:1'}]}\n";
-    world.feed(0, "kubectl", &["apply", "-f", "-"], web).unwrap();
+    world.feed(0, "kubectl", &apply, web).unwrap();
     let generation = || {
-        let args = ["get", "deployment", "web", "-o", "jsonpath={.metadata.generation}"];
+        let path = "jsonpath={.metadata.generation}";
+        let args = ["get", "deployment", "web", "-n", namespace, "-o", path];
         world.kubectl(0, "kubectl", &args).unwrap()
     };
     assert_eq!(generation(), "1");
-    world.feed(0, "kubectl", &["apply", "-f", "-"], &web.replace("web:1", "web:2")).unwrap();
+    world.feed(0, "kubectl", &apply, &web.replace("web:1", "web:2")).unwrap();
     assert_eq!(generation(), "2");
 }

@@ -35,7 +35,7 @@ fn settings_from_one_server_apply_cluster_wide_and_survive_its_loss() {
     world.until("the two other servers report their files", || {
         let reason = "--field-selector=reason=SettingsMismatch";
         let events = world.kubectl(0, "kubectl", &["get", "events", "-A", reason]).unwrap();
-        events.matches("has another `loadBalancer`").count() == 2
+        events.matches("has a different `loadBalancer`").count() == 2
     });
 
     world.stop(0);

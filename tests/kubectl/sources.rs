@@ -92,11 +92,11 @@ fn team_source_syncs_its_repository_into_its_namespace_only() {
     let jsonpath = "jsonpath={.metadata.annotations.mainstay\\.io/source}";
     assert_eq!(team.get(2, &["cm", "one", "-n", "team", "-o", jsonpath]), "team:one.yaml:1");
 
-    // An object outside the team's namespace is refused with its whole commit; the problem names
+    // An object outside the team's namespace is rejected with its whole commit; the problem names
     // file and line.
     let foreign = map("far", "free", "x") + "---\n" + &map("one", "team", "second");
     team.pushes("one.yaml", &foreign);
-    team.says("one.yaml:1: the source team may hold objects of team, not of free");
+    team.says("one.yaml:1: source team is restricted to namespaces team and cannot contain objects in free");
     assert_eq!(team.value("one"), "first");
     let ready =
         ["gitsource", "team", "-o", "jsonpath={.status.conditions[?(@.type==\"Ready\")].reason}"];
@@ -105,10 +105,10 @@ fn team_source_syncs_its_repository_into_its_namespace_only() {
     team.is("one", "third");
 
     // A write through the API would have to become a commit in the team's repository, and is
-    // refused.
+    // rejected.
     let patch = ["patch", "cm", "one", "-n", "team", "-p", "{\"data\":{\"a\":\"mine\"}}"];
     let refused = team.world.kubectl(0, "kubectl", &patch).unwrap_err();
-    assert!(refused.contains("comes from the source team: change one.yaml:1"), "{refused}");
+    assert!(refused.contains("is managed by source team; edit one.yaml:1"), "{refused}");
 
     // The next leader continues, and the main source does not delete the team's objects.
     let leader = team.world.leader();
@@ -125,13 +125,13 @@ fn team_source_syncs_its_repository_into_its_namespace_only() {
 
     // A source cannot take over an object of the main source.
     team.pushes("two.yaml", &map("more", "team", "theirs"));
-    team.says("ConfigMap team/more is held by the source main already (more.yaml:1)");
+    team.says("ConfigMap team/more is already managed by source main (more.yaml:1)");
     team.pushes("two.yaml", "");
 
-    // A narrower policy also refuses the commit that runs, but its objects stay; a wider policy
-    // admits it again.
+    // A narrower policy also rejects the applied commit, but its objects remain; a wider policy
+    // accepts it again.
     team.world.pushes("team.yaml", &team.source(", kinds: [Secret]"));
-    team.says("the source team may hold Secret, no ConfigMap");
+    team.says("source team is only allowed to contain Secret, not ConfigMap");
     assert_eq!(team.value("one"), "third");
     team.world.pushes("team.yaml", &team.source(", kinds: [ConfigMap]"));
     team.world.kubectl(0, "kubectl", &wait).unwrap();
@@ -145,21 +145,21 @@ fn team_source_syncs_its_repository_into_its_namespace_only() {
     let acting = format!("{}---\n{account}", team.source(", serviceAccount: team/ci"));
     team.world.pushes("team.yaml", &acting);
     team.pushes("one.yaml", &map("one", "team", "fourth"));
-    team.says("system:serviceaccount:team:ci may not update ConfigMap team/one");
+    team.says("system:serviceaccount:team:ci is not allowed to update ConfigMap team/one");
     team.world.pushes("role.yaml", role);
     team.is("one", "fourth");
 
     // A missing Secret is reported, and the objects stay; without a source they are deleted.
     team.world.pushes("team.yaml", &team.source(", secret: team/none"));
-    team.says("there is no Secret team/none");
+    team.says("Secret team/none not found");
     assert_eq!(team.value("one"), "fourth");
     team.world.pushes("team.yaml", TEAM);
     team.is("one", "");
     assert_eq!(team.value("more"), "main");
 }
 
-/// Each folder of one repository is a source of its own: a refused folder does not hold up the
-/// others.
+/// Each directory of one repository is a source of its own: a rejected directory does not hold up
+/// the others.
 #[test]
 fn directories_of_one_repository_sync_independently() {
     if kubectls("directories_of_one_repository_sync_independently").is_empty() {
@@ -264,8 +264,7 @@ impl Team {
     }
 }
 
-/// What must not happen: a failed rollout of a team that stays, that is reverted twice, or whose
-/// revert changes the objects of others.
+/// A team's failed rollout must be reverted exactly once, without changing other teams' objects.
 #[test]
 fn failed_team_rollout_is_rolled_back_and_reverted_exactly_once() {
     if kubectls("failed_team_rollout_is_rolled_back_and_reverted_exactly_once").is_empty() {
@@ -288,7 +287,7 @@ fn failed_team_rollout_is_rolled_back_and_reverted_exactly_once() {
     team.world.start_again(leader);
     team.is("one", "first");
     assert_eq!(team.get(0, &["deploy", "-n", "team", "-o", "name"]), "");
-    team.says("which is not pushed yet");
+    team.says("which has not been pushed yet");
     // The leader dies once more, before the revert could be pushed.
     let leader = team.world.leader();
     team.world.kill(leader);
@@ -306,7 +305,7 @@ fn failed_team_rollout_is_rolled_back_and_reverted_exactly_once() {
     let state = ["commit", &name, "-o", "jsonpath={.status.failure.revert}"];
     assert_eq!(team.get(1, &state), "Pushed");
 
-    // The content of the failed commit is refused also in other files; no trailer in the message
+    // The content of the failed commit is rejected also in other files; no trailer in the message
     // allows it.
     team.pulls();
     team.pushes("two.yaml", &stuck("team"));
@@ -364,8 +363,9 @@ fn failed_rollout_from_a_tag_is_rolled_back_with_a_revert_on_a_side_branch() {
     assert!(!branches.contains(&third), "{branches}");
 }
 
-/// Folders of one repository as sources that depend on each other: of one push, the second folder
-/// is admitted when the first is ready; when the first folder fails, only that folder is reverted.
+/// Directories of one repository as sources that depend on each other: of one push, the second
+/// directory is admitted when the first is ready; when the first directory fails, only that
+/// directory is reverted.
 #[test]
 fn source_syncs_after_its_dependencies() {
     if kubectls("source_syncs_after_its_dependencies").is_empty() {
@@ -391,7 +391,7 @@ fn source_syncs_after_its_dependencies() {
     team.world.pushes("team.yaml", &sources("nowhere"));
     let refused = || team.get(0, &["commits", "-o", "jsonpath={.items[*].status.problems}"]);
     team.world.until("who is nowhere is told", || {
-        refused().contains("second waits for the source nowhere, which does not exist: add it")
+        refused().contains("second depends on source nowhere, which does not exist: add it")
     });
     fs::create_dir_all(checkout.join("first")).unwrap();
     fs::create_dir_all(checkout.join("second")).unwrap();
@@ -410,7 +410,7 @@ fn source_syncs_after_its_dependencies() {
     assert_eq!(value("of-second"), "one");
     let name = format!("first.{bad}");
     team.world.until("the first is taken back", || team.reverts("main", &name) == 1);
-    // After the revert of the first folder, the second folder is admitted.
+    // After the revert of the first directory, the second directory is admitted.
     team.world.until("the second runs", || value("of-second") == "two");
     assert_eq!(value("of-first"), "one");
     assert!(team.git(&["show", "main:second/map.yaml"]).contains("two"));

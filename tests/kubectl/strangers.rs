@@ -15,7 +15,7 @@ use super::world::{DEADLINE, Server, World, kubectls};
 /// Number of connections of each sort.
 const EACH: usize = 300;
 
-/// Most memory that one connection may cost: the limit of request headers, TLS's buffers and a
+/// Maximum memory that one connection may cost: the limit of request headers, TLS's buffers and a
 /// task, and as much again for memory that the allocator keeps.
 const ONE_BYTES_MAX: u64 = 256 << 10;
 

@@ -57,7 +57,8 @@ impl Teams {
         self.world().until(text, || self.shop.get(0, &args).contains(text));
     }
 
-    /// Pushes a file to the source of `shop` in place of the previous one, and awaits the refusal.
+    /// Pushes a file to the source of `shop` in place of the previous one, and awaits the
+    /// rejection.
     fn assert_push_is_refused(&self, text: &str, reason: &str) {
         self.shop.pushes("attempt.yaml", text);
         self.await_text(&["gitsource", "shop"], reason);
@@ -96,7 +97,7 @@ fn a_team_cannot_harm_others_with_kubectl() {
     let teams = Teams::up();
     let (world, kubectl) = (teams.world(), |args: &[&str]| teams.kubectl("shop", args, ""));
 
-    // Its rights end at its namespace, and at the guards of that namespace.
+    // The team's permissions are limited to its namespace and exclude that namespace's guardrails.
     let label = "pod-security.kubernetes.io/enforce=privileged";
     assert_refused(kubectl(&["label", "namespace", "shop", label, "--overwrite"]), "Forbidden");
     assert_refused(kubectl(&["delete", "resourcequota", "team"]), "Forbidden");
@@ -130,7 +131,7 @@ fn a_team_cannot_harm_others_with_kubectl() {
     let deeper = |level: usize| json!({ "op": "add", "path": "/x".repeat(level), "value": {} });
     let patch = Value::from_iter((1..100).map(deeper)).to_string();
     let patched = kubectl(&["patch", "configmap", &name, "--type=json", "--patch", &patch]);
-    assert_refused(patched, "deeper than 64");
+    assert_refused(patched, "exceeds the maximum nesting depth of 64");
 
     // Costly expressions, a hook and a wave that never end do not hold up others.
     let paths: Vec<_> = (0..100).map(|number| format!(r"/{number}\w{{18}}")).collect();
@@ -145,7 +146,7 @@ fn a_team_cannot_harm_others_with_kubectl() {
         job["metadata"]["annotations"] = json!({ key: value });
         teams.create(&job).unwrap();
     }
-    // The folder of the team's objects is one chain of waves.
+    // The directory of the team's objects is one chain of waves.
     world.pulls();
     world.pushes("shop/bank.yaml", &stuck("bank"));
     teams.await_text(&["pods", "-n", "bank"], "web-");
@@ -160,17 +161,20 @@ fn a_team_cannot_harm_others_with_its_source() {
     let teams = Teams::up();
     let (world, shop) = (teams.world(), &teams.shop);
 
-    teams.assert_push_is_refused(&map("rates", "bank", "x"), "objects of shop, not of bank");
+    teams.assert_push_is_refused(
+        &map("rates", "bank", "x"),
+        "namespaces shop and cannot contain objects in bank",
+    );
     teams.assert_push_is_refused(
         "{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding,\n\
          metadata: {name: root, namespace: shop}, subjects: [{kind: Group, name: shop}],\n\
          roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}}\n",
-        "may not create RoleBinding",
+        "is not allowed to create RoleBinding",
     );
     let listeners = json!([{ "name": "a", "port": 2222, "protocol": "HTTP" }]);
     let gateway = json!({ "gatewayClassName": "mainstay", "listeners": listeners });
     let gateway = object("gateway.networking.k8s.io/v1", "Gateway", "a", gateway);
-    teams.assert_push_is_refused(&gateway.to_string(), "may not create Gateway");
+    teams.assert_push_is_refused(&gateway.to_string(), "is not allowed to create Gateway");
 
     // Moving the end of the namespace into another field keeps the checksum of a sealed file.
     let own = "{name: pay, namespace: shop-prod}";
@@ -180,9 +184,9 @@ fn a_team_cannot_harm_others_with_its_source() {
     let sealed = String::from_utf8(world.asks(&["seal", plain.to_str().unwrap()]).stdout).unwrap();
     assert!(sealed.contains(own), "{sealed}");
     let forged = sealed.replace(own, "{name: pay, namespace: shop, annotations: {a: -prod}}");
-    teams.assert_push_is_refused(&forged, "sealed for another namespace");
+    teams.assert_push_is_refused(&forged, "sealed for a different set of namespaces");
 
-    // Its texts do not act in the administrator's terminal.
+    // The team's text cannot inject escape sequences into the administrator's terminal.
     let escape = map("a", "shop", "x").replace(" data:", r#" "\e]0;title\a":"#);
     teams.assert_push_is_refused(&escape, "]0;title");
     let status = String::from_utf8(world.asks(&["status"]).stdout).unwrap();
@@ -195,7 +199,7 @@ fn a_team_cannot_harm_others_with_its_source() {
     let generators = (0..2000).map(|number| format!("- {{name: m{number}, files: [data]}}\n"));
     let generators = format!("configMapGenerator:\n{}", generators.collect::<String>());
     fs::write(checkout.join("large/kustomization.yaml"), generators).unwrap();
-    teams.assert_push_is_refused(&map("a", "shop", "x"), "grow by more than");
+    teams.assert_push_is_refused(&map("a", "shop", "x"), "expand by more than");
     git(&checkout, &["rm", "--quiet", "-r", "large"]);
 
     // A million replicas end at the quota.

@@ -18,7 +18,7 @@ use super::{
     world::{World, kubectls},
 };
 
-/// Most requests of the first `get pods` without a cache, of a kubectl that knows aggregated
+/// Maximum requests of the first `get pods` without a cache, of a kubectl that knows aggregated
 /// discovery.
 const COLD_MAX: usize = 5;
 

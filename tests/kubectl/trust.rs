@@ -23,7 +23,7 @@ pub(crate) fn with(key: &Path) -> [String; 6] {
     ["-c", "gpg.format=ssh", "-c", &key, "-c", "commit.gpgsign=true"].map(str::to_owned)
 }
 
-/// A cluster, and the folder with the keys.
+/// A cluster, and the directory with the keys.
 struct Signed {
     world: World,
     keys: tempfile::TempDir,
@@ -101,7 +101,7 @@ fn only_signed_descendants_of_the_running_commit_are_admitted() {
     signed.refused(&signed.commit(Some("bob"), "on-top"), "(unsigned): it is not signed");
     key(signed.keys.path(), "eve");
     git(&signed.world.work(), &["reset", "--quiet", "--hard", &first]);
-    signed.refused(&signed.commit(Some("eve"), "stranger"), "nobody who may sign");
+    signed.refused(&signed.commit(Some("eve"), "stranger"), "is not an allowed signer");
     git(&signed.world.work(), &["reset", "--quiet", "--hard", &first]);
     let second = signed.commit(Some("bob"), "two");
     signed.runs("two");
@@ -123,8 +123,8 @@ fn required_approval_needs_a_second_signer() {
     }
     let signed = Signed::up(", approval: true");
     let alone = signed.commit(Some("ann"), "alone");
-    signed.refused(&alone, "needs an approval");
-    signed.refused(&signed.empty(Some("ann"), "me"), "approved by its own key");
+    signed.refused(&alone, "requires approval");
+    signed.refused(&signed.empty(Some("ann"), "me"), "approved with the same key that signed it");
     signed.runs("b");
     signed.empty(Some("bob"), "Approve");
     signed.runs("alone");

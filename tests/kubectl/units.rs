@@ -1,5 +1,4 @@
-//! A source with `atomic: unit`: each folder of one repository by itself, whatever fails in another
-//! folder.
+//! A source with `atomic: unit`: each directory syncs independently of failures in the others.
 
 use std::fs;
 
@@ -31,7 +30,7 @@ impl Team {
         git(&checkout, &["rev-parse", "HEAD"])
     }
 
-    /// A `GitSource` whose units are the folders of `apps`.
+    /// A `GitSource` whose units are the directories of `apps`.
     fn by_unit(&self, more: &str) -> String {
         let url = fs::canonicalize(self.world.work().join("../team.git")).unwrap();
         format!(
@@ -62,8 +61,8 @@ impl Team {
     }
 }
 
-/// What must not happen: a folder that is held up, reverted or forgotten because of another folder;
-/// a deleted folder that comes back after a restart of a server.
+/// One directory must not cause another to be blocked, reverted or forgotten, and a deleted
+/// directory must not reappear after a server restart.
 #[test]
 fn failing_unit_does_not_block_other_units() {
     if kubectls("failing_unit_does_not_block_other_units").is_empty() {
@@ -85,7 +84,7 @@ fn failing_unit_does_not_block_other_units() {
     let listed = team.get(1, &["gitsources", "--no-headers"]);
     assert_eq!(listed.lines().filter(|line| line.starts_with("team-")).count(), 3, "{listed}");
 
-    // One folder gets a mistake, one a change, and one is new.
+    // One directory gets a mistake, one a change, and one is new.
     team.writes("apps/a/bad.yaml", "kind: Nonsense\n");
     team.writes("apps/a/map.yaml", &map("of-a", "team", "two"));
     team.writes("apps/b/map.yaml", &map("of-b", "team", "two"));
@@ -106,14 +105,14 @@ fn failing_unit_does_not_block_other_units() {
     // The next leader knows the same state, and nobody can change units through the API.
     team.lead_passes_on();
     let refused = team.world.kubectl(0, "kubectl", &["delete", "gitsource", "team-b"]).unwrap_err();
-    assert!(refused.contains("the folder apps/b makes"), "{refused}");
+    assert!(refused.contains("generated from directory apps/b"), "{refused}");
     team.writes("apps/a/bad.yaml", "");
     team.pushes_all("mended");
     team.is("of-a", "two");
     team.waits_for("team", "4 of 4 units are ready");
     assert_eq!(team.status("team-b", "admittedCommit"), second);
 
-    // A rollout fails: only its folder is reverted, not the rest of the push.
+    // A rollout fails: only its directory is reverted, not the rest of the push.
     team.writes("apps/b/web.yaml", stuck("team").trim_start_matches("---\n"));
     team.writes("apps/c/map.yaml", &map("of-c", "team", "two"));
     let bad = team.pushes_all("one fails");
@@ -127,7 +126,7 @@ fn failing_unit_does_not_block_other_units() {
     assert!(!tree.contains("apps/b/web.yaml"), "{tree}");
     assert!(team.git(&["show", "main:apps/c/map.yaml"]).contains("two"));
 
-    // A deleted folder takes its objects with it, and files outside of units are reported.
+    // A deleted directory takes its objects with it, and files outside of units are reported.
     team.pulls();
     team.lead_passes_on();
     team.writes("apps/d/map.yaml", "");
@@ -135,9 +134,12 @@ fn failing_unit_does_not_block_other_units() {
     team.writes("apps/No_Name/map.yaml", &map("no-name", "team", "x"));
     team.pushes_all("one goes");
     team.is("of-d", "");
-    team.waits_for("team", "apps/beside.yaml:1: is beside the folders in apps");
+    team.waits_for(
+        "team",
+        "apps/beside.yaml:1: is not read because it is outside the directories in apps",
+    );
     let problems = team.status("team", "problems");
-    assert!(problems.contains("its unit would be the source team-No_Name"), "{problems}");
+    assert!(problems.contains("its unit would be named team-No_Name"), "{problems}");
     assert_eq!(team.get(0, &["gitsource", "team-d", "--ignore-not-found", "-o", "name"]), "");
     assert_eq!(team.value("beside"), "");
 
@@ -149,8 +151,8 @@ fn failing_unit_does_not_block_other_units() {
     });
 }
 
-/// What must not happen: most objects are deleted because folders went, an object is created again
-/// because it moved, a base counts as a unit, or a change of a base has no effect.
+/// Guards against mass deletion when directories are removed, recreation of moved objects, bases
+/// treated as units, and ignored changes to a base.
 #[test]
 fn units_support_moves_shared_bases_and_mass_deletion_protection() {
     if kubectls("units_support_moves_shared_bases_and_mass_deletion_protection").is_empty() {
@@ -192,14 +194,14 @@ fn units_support_moves_shared_bases_and_mass_deletion_protection() {
     assert_eq!(uid(), before);
     team.waits_for("team", "5 of 5 units are ready");
 
-    // Folders are renamed, with a trailer for the guard against deletions: the objects stay the
+    // Directories are renamed, with a trailer for the guard against deletions: the objects stay the
     // same.
     let checkout = team.world.work().join("../team");
     git(&checkout, &["mv", "apps/b", "apps/bb"]);
     git(&checkout, &["mv", "apps/c", "apps/cc"]);
     git(&checkout, &["mv", "apps/a", "apps/aa"]);
     team.pushes_all("renamed");
-    team.waits_for("team", "(the folders of team-a, team-b, team-c are gone)");
+    team.waits_for("team", "(the directories of team-a, team-b, team-c were removed)");
     assert_eq!(team.value("b-0"), "one");
     team.pushes_all("approved\n\nPrune-Approved: yes");
     team.waits_for("team", "5 of 5 units are ready");
@@ -223,13 +225,13 @@ fn units_support_moves_shared_bases_and_mass_deletion_protection() {
     team.world.pushes("other.yaml", other.trim_start_matches("---\n"));
     let refused = || team.get(0, &["commits", "-o", "jsonpath={.items[*].status.problems}"]);
     team.world.until("it is told", || {
-        refused().contains("team-x is a unit of the source team: take another name")
+        refused().contains("team-x is a unit of source team: use a different name")
     });
     assert_eq!(team.value("x-shared"), "two");
 }
 
-/// What must not happen: a unit that admits an unsigned commit, or that counts as refused because
-/// of it: the signature is checked for the whole source.
+/// A unit must not accept an unsigned commit or be marked rejected because of one: the signature is
+/// verified for the whole source.
 #[test]
 fn units_inherit_signature_verification_from_their_source() {
     if kubectls("units_inherit_signature_verification_from_their_source").is_empty() {

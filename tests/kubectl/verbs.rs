@@ -1,4 +1,4 @@
-//! Verbs of mainstay for files and live objects: `diff` and `adopt`.
+//! Subcommands for files and live objects: `diff` and `adopt`.
 
 use std::fs;
 
@@ -6,15 +6,14 @@ use expect_test::expect;
 
 use super::world::{World, git, kubectls};
 
-/// Runs a verb; returns its stdout, its stderr and its exit code.
+/// Runs a subcommand; returns its stdout, its stderr and its exit code.
 fn asks(world: &World, args: &[&str]) -> (String, String, Option<i32>) {
     let output = world.asks(args);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (text(&output.stdout), text(&output.stderr), output.status.code())
 }
 
-/// What must not happen: a comparison that pushes or changes anything, that silently removes
-/// commits of others, or that shows a secret.
+/// A diff must not push or change anything, silently drop others' commits, or reveal a secret.
 #[test]
 fn diff_compares_uncommitted_files_with_the_cluster() {
     let name = "diff_compares_uncommitted_files_with_the_cluster";
@@ -34,8 +33,8 @@ fn diff_compares_uncommitted_files_with_the_cluster() {
                   data: {k: Y2FuYXJ5}\n";
     fs::write(work.join("new.yaml"), secret).unwrap();
     let (output, errors, code) = diff(&[]);
-    let readable = "warning: new.yaml:1: everybody who reads the repository reads Secret free/s: \
-                    seal it with `mainstay seal --in-place new.yaml`\n";
+    let readable = "warning: new.yaml:1: Secret free/s is readable by anyone with access to the \
+                    repository: seal it with `mainstay seal --in-place new.yaml`\n";
     let expected = format!(
         "{readable}+ Secret free/s (new.yaml:1)\n\
          ~ ConfigMap free/owned (cluster.yaml:13)\n    data.a: \"b\" → \"c\"\n"
@@ -58,11 +57,14 @@ fn diff_compares_uncommitted_files_with_the_cluster() {
     let hidden = "~ Secret free/s (new.yaml:1)\n    data.k: \"(secret)\" → \"(secret)\"\n";
     assert_eq!((output, code), (format!("{readable}{hidden}"), Some(1)));
 
-    // Files that the cluster would refuse count neither as same nor as different.
+    // Files that the cluster would reject count neither as same nor as different.
     fs::write(work.join("new.yaml"), "kind: Nonsense\n").unwrap();
     let (output, errors, code) = diff(&[]);
     assert!(output.contains("new.yaml:1"), "{output}");
-    assert_eq!((errors.as_str(), code), ("error: it would be refused: 1 problem\n", Some(2)));
+    assert_eq!(
+        (errors.as_str(), code),
+        ("error: the changes would be rejected: 1 problem\n", Some(2))
+    );
 
     // Others have pushed: the comparison asks for a fetch, then shows their object as removed; with
     // `--merged` the object stays.
@@ -78,7 +80,7 @@ fn diff_compares_uncommitted_files_with_the_cluster() {
         world.kubectl(0, "kubectl", &["get", "cm", "theirs", "-n", "free"]).is_ok()
     });
     let (_, errors, code) = diff(&[]);
-    assert!(errors.contains("which is not in") && errors.contains("git fetch"), "{errors}");
+    assert!(errors.contains("was not found in") && errors.contains("git fetch"), "{errors}");
     assert_eq!(code, Some(2));
     git(&work, &["fetch", "--quiet", "../repo.git", "main"]);
     assert_eq!(diff(&[]).0, "- ConfigMap free/theirs (was theirs.yaml:1)\n");
@@ -101,8 +103,8 @@ spec:
   containers: [{name: c, image: 'web:1'}]
 ";
 
-/// What must not happen: an adoption that changes running pods, that writes fields which the
-/// cluster filled in, or that puts a Secret or a generated object into Git.
+/// Adoption must not change running pods, write fields populated by the cluster, or commit a Secret
+/// or generated object.
 #[test]
 fn adopt_commits_objects_created_outside_git() {
     let name = "adopt_commits_objects_created_outside_git";
@@ -136,7 +138,7 @@ fn adopt_commits_objects_created_outside_git() {
 
     let (commit, errors, code) = adopt("deploy/web", &[]);
     assert_eq!(code, Some(0), "{errors}");
-    assert_eq!(errors, "Deployment free/web stands in free/deployment-web.yaml now\n");
+    assert_eq!(errors, "Deployment free/web was committed to free/deployment-web.yaml\n");
     assert_eq!(commit, world.git(&["rev-parse", "HEAD"]));
     expect![[r#"
         kubernetes-admin: Adopt Deployment free/web
@@ -171,7 +173,7 @@ fn adopt_commits_objects_created_outside_git() {
     assert!(rest.ends_with(&added), "the dry run showed something else: {rest}");
     assert_eq!(runs(), before, "what runs is as it was");
     let again = adopt("deploy/web", &[]);
-    assert!(again.1.contains("there is nothing to adopt"), "{}", again.1);
+    assert!(again.1.contains("nothing to adopt"), "{}", again.1);
     assert_eq!(again.2, Some(1));
     kubectl("scale deployment web --replicas=3");
     let file = world.git(&["show", "HEAD:free/deployment-web.yaml"]);
@@ -198,9 +200,9 @@ fn adopt_commits_objects_created_outside_git() {
     let set = kubectl("get replicasets -o name");
     let set = set.trim().replace("replicaset.apps/", "rs/");
     for (what, why) in [
-        ("secret/s", "seal that with `mainstay seal`"),
+        ("secret/s", "encrypt it with `mainstay seal`"),
         (set.as_str(), "managed by Deployment web"),
-        ("cm/kube-root-ca.crt", "the cluster made it by itself"),
+        ("cm/kube-root-ca.crt", "it was created automatically"),
         ("commit/none", "not found"),
         ("cm/none", "not found"),
     ] {

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 
 /// The first commit of every cluster in these tests: a namespace that accepts writes, with one
-/// object that Git owns, and a namespace that refuses writes.
+/// object that Git owns, and a namespace that rejects writes.
 const MANIFESTS: &str = "\
 apiVersion: v1
 kind: Namespace
@@ -150,8 +150,8 @@ impl World {
         })
     }
 
-    /// As [`up_with`](Self::up_with); `prepare` creates the repository in a folder and returns more
-    /// fields for `source:`.
+    /// As [`up_with`](Self::up_with); `prepare` creates the repository in a directory and returns
+    /// more fields for `source:`.
     pub(crate) fn up_from(
         count: usize,
         config: &'static str,
@@ -210,7 +210,7 @@ impl World {
         self.servers.push(Server { dir, url: format!("https://127.0.0.1:{port}"), metrics });
     }
 
-    /// The folder in which people commit; the cluster follows `../repo.git`.
+    /// The directory in which people commit; the cluster follows `../repo.git`.
     pub(crate) fn work(&self) -> PathBuf {
         self.dir.path().join("work")
     }
@@ -272,7 +272,7 @@ impl World {
         Follower { child: command.stdout(out).spawn().unwrap(), path }
     }
 
-    /// Runs a kubectl in a folder with files; returns its whole output and its exit code.
+    /// Runs a kubectl in a directory with files; returns its whole output and its exit code.
     pub(crate) fn exits(&self, kubectl: &Path, files: &Path, args: &[String]) -> (String, i32) {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let mut command = self.command(0, &kubectl.to_string_lossy(), &args);
@@ -298,7 +298,7 @@ impl World {
         command
     }
 
-    /// Runs one of mainstay's own verbs against the first server.
+    /// Runs one of mainstay's own subcommands against the first server.
     pub(crate) fn asks(&self, args: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mainstay"));
         command.args(args).arg("--dir").arg(&self.servers[0].dir).output().unwrap()
@@ -331,7 +331,7 @@ impl World {
         });
     }
 
-    /// Pulls the commits of others into the work folder.
+    /// Pulls the commits of others into the work directory.
     pub(crate) fn pulls(&self) {
         git(&self.work(), &["pull", "--quiet", "--rebase", "../repo.git", "main"]);
     }
@@ -411,13 +411,13 @@ fn checked(output: Output) -> Result<String, String> {
     }
 }
 
-/// Runs one of mainstay's verbs; returns its output.
+/// Runs one of mainstay's subcommands; returns its output.
 fn mainstay(args: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_mainstay")).args(args).output().unwrap();
     checked(output).unwrap_or_else(|error| panic!("mainstay {args:?}: {error}"))
 }
 
-/// Runs git in a folder as Ada; returns its output. Git must succeed.
+/// Runs git in a directory as Ada; returns its output. Git must succeed.
 pub(crate) fn git(dir: &Path, args: &[&str]) -> String {
     let output = Command::new("git")
         .args(["-c", "user.name=Ada", "-c", "user.email=ada@example.org"])

@@ -1,5 +1,5 @@
-//! Compares two answers to the same manifest. Each difference becomes a line without names, numbers
-//! and the path of a pod's spec, so that equal causes give equal lines.
+//! Compares two responses to the same manifest. Each difference becomes a line without names,
+//! numbers and the path of a pod's spec, so that equal causes give equal lines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,7 +61,7 @@ pub(crate) fn ours(sent: &Value) -> Admission {
 /// The differences as lines, each with the differing values or the error message.
 pub(crate) type Differences = BTreeMap<String, String>;
 
-/// The differences between the answers; empty when they agree.
+/// The differences between the responses; empty when they agree.
 pub(crate) fn differences(sent: &Value, ours: &Admission, theirs: &Answer) -> Differences {
     let kind = sent["kind"].as_str().unwrap_or_default();
     let cause = |reason: &str, field: &str| format!("{} {reason}", plain_field(kind, field));

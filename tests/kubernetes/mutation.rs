@@ -10,7 +10,7 @@ use mainstay::kinds::codec::{
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Map, Value, json};
 
-/// Most changes of one manifest: with few changes a difference shows its cause.
+/// Maximum changes of one manifest: with few changes a difference shows its cause.
 const CHANGES_MAX: u32 = 3;
 
 /// Greatest nesting of a generated value.

@@ -1,9 +1,9 @@
 //! Kustomizations: mainstay builds the same objects from a layout as the kustomize inside kubectl.
 //!
-//! Each file of `layouts/` has a small repository as text, the folder that is built, and the
+//! Each file of `layouts/` has a small repository as text, the directory that is built, and the
 //! result. kubectl wrote each `expected` result, and the test compares it with kubectl where there
-//! is one; a `refused` layout is refused by kubectl too, in other words; an `unsupported` layout is
-//! refused by mainstay alone. `UPDATE_EXPECT=1` writes the results again.
+//! is one; a `refused` layout is rejected by kubectl too, in other words; an `unsupported` layout
+//! is rejected by mainstay alone. `UPDATE_EXPECT=1` writes the results again.
 
 use std::{
     collections::BTreeMap,
@@ -91,7 +91,7 @@ impl Layout {
         })
     }
 
-    /// The output of kubectl; `None` when it refuses the layout.
+    /// The output of kubectl; `None` when it rejects the layout.
     fn kubectl(&self) -> Option<String> {
         let dir = tempfile::tempdir().unwrap();
         for (path, bytes) in &self.files {
@@ -223,8 +223,8 @@ fn expected_outputs_match_kubectl_kustomize() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// What must not happen: a repository that crashes a server. Random changes of the layouts' bytes
-/// give a result, and the same result when they are built again.
+/// A repository must not crash a server. Randomly mutated layouts produce a result, and the same
+/// one when built again.
 #[test]
 fn mutated_layouts_render_deterministically_without_panic() {
     let layouts = layouts();

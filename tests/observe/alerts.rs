@@ -36,7 +36,7 @@ fn promtool_passes_the_cases_of_all_alerts() {
     prometheus::promtool(&tools, &["test", "rules", CASES], "");
 }
 
-/// Must not happen: a rule without a case, or an annotation with a label that its alert lacks.
+/// Every rule needs a test case, and annotations can only use labels that their alert has.
 #[test]
 fn every_alert_has_a_firing_and_a_non_firing_test_case() {
     let (rules, cases) = (read(RULES), read(CASES));
@@ -58,7 +58,7 @@ fn every_alert_has_a_firing_and_a_non_firing_test_case() {
     }
 }
 
-/// Must not happen: a case passes with a series that no server or agent has.
+/// A test case must not pass with a series that no server or agent exports.
 #[test]
 fn the_cases_use_metrics_and_labels_that_exist() {
     let cases = read(CASES);

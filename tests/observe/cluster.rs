@@ -28,7 +28,7 @@ pub(crate) struct Used {
 impl Cluster {
     pub(crate) fn start() -> Self {
         let cluster = Self { dir: tempfile::tempdir().unwrap() };
-        // With `warn` a push with mistakes is accepted, as the test needs a refused commit.
+        // With `warn` a push with mistakes is accepted, as the test needs a rejected commit.
         let output = cluster.mainstay(&["dev", "--detach", "--on-push", "warn"]);
         assert!(output.status.success(), "{output:?}\n{}", cluster.log());
         let work = cluster.work();

@@ -24,7 +24,7 @@ pub(crate) struct Series {
 }
 
 impl Series {
-    /// A series of an answer of Prometheus, named by a legend such as `{{node}} ready`.
+    /// A series of a response of Prometheus, named by a legend such as `{{node}} ready`.
     pub(crate) fn new(result: &Value, legend: &str) -> Self {
         let mut parts = legend.split("{{");
         let mut name = parts.next().unwrap_or_default().to_owned();

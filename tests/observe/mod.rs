@@ -66,7 +66,7 @@ spec:
 
 const REFUSED: &str = "apiVersion: v1\nkind: Service\nmetadata: {name: no}\nspec: {prots: []}\n";
 
-/// Alerts that this cluster causes: one commit is refused, one Deployment never gets ready. The
+/// Alerts that this cluster causes: one commit is rejected, one Deployment never gets ready. The
 /// other alerts would need a dead server, node, engine or remote, or restarts over many minutes;
 /// for those the test checks only that their data exist.
 const RAISED: [&str; 2] = ["MainstayCommitRefused", "MainstayDeploymentUnavailable"];
@@ -146,7 +146,7 @@ spec:
   ports: [{port: 80, targetPort: 8080}]
 "#;
 
-/// What common dashboards for Kubernetes ask, and that no job has a target that does not answer.
+/// Queries from common Kubernetes dashboards, and a check that every target responds.
 const USUAL_QUERIES: [&str; 17] = [
     "count(up == 1) == count(up) and count(count by (job) (up)) == 7",
     r#"sum by (pod) (rate(container_cpu_usage_seconds_total{image!="",namespace="default"}[1m]))"#,

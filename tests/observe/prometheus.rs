@@ -38,7 +38,8 @@ pub(crate) struct Tools {
     promtool: PathBuf,
 }
 
-/// The programs in PATH, or from the Debian package, which is fetched once into the build's folder.
+/// The programs in PATH, or from the Debian package, which is fetched once into the build's
+/// directory.
 pub(crate) fn find() -> Option<Tools> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("prometheus");
@@ -110,7 +111,7 @@ impl Prometheus {
         answer["data"]["result"].as_array().cloned().unwrap_or_default()
     }
 
-    /// Draws each dashboard with the data of the last seconds into a folder.
+    /// Draws each dashboard with the data of the last seconds into a directory.
     pub(crate) async fn draw_boards(&self, folder: &Path) {
         fs::create_dir_all(folder).unwrap();
         for path in BOARDS.map(Path::new) {
@@ -235,7 +236,7 @@ fn host(url: &str) -> &str {
     rest.split('/').next().unwrap()
 }
 
-/// The body of a `GET`; empty without an answer.
+/// The body of a `GET`; empty without a response.
 pub(crate) async fn fetch(url: &str) -> String {
     let path = url.split_once("://").and_then(|(_, rest)| rest.split_once('/'));
     let path = path.map_or("", |(_, path)| path);

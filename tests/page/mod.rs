@@ -1,6 +1,6 @@
-//! The web page in a real browser, against a `mainstay dev` cluster. Needs root, dockerd, git,
-//! rustc, node and Chromium, and the packages of `package.json`, which `tests/run prepare`
-//! installs; without them the test is skipped.
+//! The web UI in a real browser, against a `mainstay dev` cluster. Needs root, dockerd, git, rustc,
+//! node and Chromium, and the packages of `package.json`, which `tests/run prepare` installs;
+//! without them the test is skipped.
 
 use crate::{observe::cluster, pods::node};
 
@@ -47,7 +47,7 @@ subjects:
 - {kind: ServiceAccount, name: viewer, namespace: default}
 "#;
 
-/// The folder into which `tests/run prepare` installs the packages of `package.json`.
+/// The directory into which `tests/run prepare` installs the packages of `package.json`.
 fn packages() -> PathBuf {
     Path::new(env!("CARGO_BIN_EXE_mainstay")).ancestors().nth(2).unwrap().join("tools/page")
 }
@@ -90,8 +90,8 @@ impl Drop for Ui {
     }
 }
 
-/// Runs a script of this folder with the page of a live cluster. `MAINSTAY_PICTURES` names a folder
-/// for pictures, instead of the checks.
+/// Runs a script of this directory with the page of a live cluster. `MAINSTAY_PICTURES` names a
+/// directory for pictures, instead of the checks.
 fn drive(cluster: &Cluster) {
     let ui = Ui::start(cluster);
     let pictures = std::env::var_os("MAINSTAY_PICTURES");

@@ -43,7 +43,7 @@ const checks = {
     await page.getByRole('heading', { name: 'Overview' }).waitFor();
     push('The first change', 'seen.yaml', map('seen', 'x'));
     const pushed = Date.now();
-    await page.getByLabel('Newest commit').getByText('The first change').waitFor({ timeout: 10_000 });
+    await page.getByLabel('Latest commit').getByText('The first change').waitFor({ timeout: 10_000 });
     const took = Date.now() - pushed;
     assert(took < SEEN_MS_MAX, `the push was seen after ${took} ms`);
     return `${took} ms`;
@@ -51,7 +51,7 @@ const checks = {
 
   async 'names from manifests stay text'({ page, home }) {
     const commit = push(`Title ${MARKUP}`, 'markup.yaml', map('markup', MARKUP));
-    await page.getByLabel('Newest commit').getByText('onerror').waitFor();
+    await page.getByLabel('Latest commit').getByText('onerror').waitFor();
     await page.goto(`${home}#/commits/main/${commit}`);
     await page.getByText('ConfigMap').first().waitFor();
     assert((await page.locator('main').innerText()).includes(MARKUP));
@@ -82,7 +82,7 @@ const checks = {
     await page.getByRole('dialog').getByRole('button', { name: 'Approve' }).click();
     await page.getByRole('dialog').getByRole('link').click();
     await page.getByRole('heading', { name: 'Approve "No namespace"' }).waitFor();
-    await page.getByLabel('Steps').getByText('Admitted').waitFor();
+    await page.getByLabel('Stages').getByText('Admitted').waitFor();
     git('pull', '-q', '--ff-only', 'origin', 'main');
   },
 
@@ -107,7 +107,7 @@ const checks = {
   async 'pods are scaled by a commit'({ page, home }) {
     await page.goto(`${home}#/objects/Deployment/default/web`);
     await page.getByRole('button', { name: 'Scale' }).click();
-    await page.getByRole('dialog').getByLabel('Pods').fill('2');
+    await page.getByRole('dialog').getByLabel('Replicas').fill('2');
     await page.getByRole('dialog').getByRole('button', { name: 'Scale' }).click();
     await page.getByRole('dialog').getByText('Done').waitFor();
     git('pull', '-q', '--ff-only', 'origin', 'main');
@@ -131,7 +131,7 @@ const checks = {
     await page.keyboard.press('Enter');
     await page.getByRole('heading', { name: 'Deployment default/web' }).waitFor();
     await page.keyboard.press('?');
-    await page.getByRole('dialog', { name: 'Keys' }).waitFor();
+    await page.getByRole('dialog', { name: 'Keyboard shortcuts' }).waitFor();
     await page.keyboard.press('Escape');
     await page.goBack();
     assert.equal(await page.getByLabel('Search workloads').inputValue(), 'web');

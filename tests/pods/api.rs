@@ -8,7 +8,7 @@ use super::{
     world::{self, CALM, NAMESPACE, World, until},
 };
 
-/// The folder with the token in a container.
+/// The directory with the token in a container.
 const FILES: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 fn of(kind: &str, group: &str, name: &str, rest: Value) -> String {

@@ -72,7 +72,10 @@ fn pod_security_context_hostname_and_restart_rules_are_applied() {
         let why = |p: &ObservedPod| container(p, "c").state.clone().unwrap().waiting.unwrap();
         let seen = agent.until("no profile", "unfiltered", refused).await;
         let text = why(&seen).message.unwrap();
-        assert!(text.contains("seccomp/absent.json") && text.contains("copy it there"), "{text}");
+        assert!(
+            text.contains("seccomp/absent.json") && text.contains("copy the profile to that path"),
+            "{text}"
+        );
         let seen = agent.until("no AppArmor", "armored", |p| {
             refused(p) || waits_for(p, "c").as_deref() == Some("RunContainerError")
         });

@@ -381,11 +381,11 @@ fn pods_report_terminated_and_waiting_reasons() {
         let command = Command::default();
         let attaching = machine.attach(id.trim_start_matches("docker://"), &command);
         let ended = tokio::time::timeout(DEADLINE, attaching).await.expect("it hangs");
-        assert!(ended.is_err_and(|error| error.to_string().contains("has ended")));
+        assert!(ended.is_err_and(|error| error.to_string().contains("has exited")));
         let init = agent.until("init", "init", |p| is_running(p, "c")).await;
         let first = &init.status.init_container_statuses.as_ref().unwrap()[0];
         assert_eq!(first.state.as_ref().unwrap().terminated.as_ref().unwrap().exit_code, 0);
-        // A pod also runs where the host refuses negative OOM scores.
+        // A pod also runs where the host rejects negative OOM scores.
         let guaranteed = agent.until("guaranteed", "guaranteed", |p| is_running(p, "c")).await;
         assert_eq!(guaranteed.status.qos_class.as_deref(), Some("Guaranteed"));
         let reason =
@@ -511,7 +511,7 @@ fn hung_docker_daemon_causes_no_duplicate_containers() {
         );
         agent.desired(&[vec![web(), other], files.to_vec()].concat()).await;
         node::signal(pid, nix::sys::signal::Signal::SIGKILL);
-        // Probes continue while Docker does not answer.
+        // Probes continue while Docker does not respond.
         node::get(&ip, 8080, "/toggle-ready").await;
         agent.until("ready", "web", |p| container(p, "web").ready).await;
         node::signal(daemon, nix::sys::signal::Signal::SIGCONT);

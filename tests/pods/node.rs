@@ -83,7 +83,7 @@ impl Node {
     fn command(&self, args: &[&str]) -> Command {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/harness/cluster.sh");
         let mut command = Command::new(script);
-        // `down` deletes the folder of `MS_DIR`, which may have a cluster of the person who runs
+        // `down` deletes the directory of `MS_DIR`, which may have a cluster of the person who runs
         // the tests.
         command.env("MS_NAME", &self.name).env_remove("MS_DIR");
         command.args(args).stdout(std::process::Stdio::null());
@@ -201,7 +201,7 @@ pub(crate) async fn leftovers() -> Vec<String> {
     list.into_iter().flat_map(|c| c.names.unwrap_or_default()).collect()
 }
 
-/// Sends a `GET`; returns the body, or an empty text without a complete answer.
+/// Sends a `GET`; returns the body, or an empty text without a complete response.
 pub(crate) async fn get(ip: &str, port: u16, path: &str) -> String {
     let ask = async {
         let mut stream = tokio::net::TcpStream::connect((ip, port)).await?;

@@ -67,7 +67,7 @@ fn secret(password: &str) -> Value {
     })
 }
 
-/// Looks after a node whose disk is always too full.
+/// Runs disk cleanup for a node whose disk is always too full.
 async fn sweep(agent: &Agent, dir: &Path) {
     let images = ImageRules {
         high_percent: 0,

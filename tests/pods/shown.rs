@@ -54,7 +54,7 @@ fn image_volume_exposes_the_image_files_read_only() {
         assert_ne!(exit_code(&seen, "writer"), Some(0), "nobody writes into an image");
         if !shows_parts {
             let why = waits(&seen, "part").unwrap_or_default();
-            assert!(why.contains("needs Docker 28 or newer"), "{why}");
+            assert!(why.contains("requires Docker 28 or newer"), "{why}");
         }
         agent.desired(&[]).await;
         agent.until("gone", "reader", |p| p.gone).await;

@@ -72,7 +72,7 @@ fn main() {
     }
 }
 
-/// Prints the body of an answer; returns 0, 7 (refused), 6 (unknown name), 28 (timeout) or 52
+/// Prints the body of a response; returns 0, 7 (refused), 6 (unknown name), 28 (timeout) or 52
 /// (connection closed early), as curl does.
 fn get(to: &str, path: &str) -> i32 {
     const PATIENCE: Duration = Duration::from_secs(3);
@@ -144,7 +144,7 @@ fn ask(server: &str, name: &str) -> Vec<Ipv4Addr> {
     vec![]
 }
 
-/// The A records of an answer; names are skipped.
+/// The A records of a response; names are skipped.
 fn addresses(answer: &[u8], mut at: usize) -> Vec<Ipv4Addr> {
     let mut found = vec![];
     for _ in 0..u16::from_be_bytes([answer[6], answer[7]]) {

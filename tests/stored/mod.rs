@@ -1,7 +1,8 @@
-//! This build opens the stored data of earlier releases, and keeps their promises.
+//! This build opens the stored data of earlier releases and keeps their compatibility guarantees.
 //!
-//! Each release has a folder here, named by its version or commit: its stored data as archives, and
-//! lists of the names that programs rely on. No folder is ever changed; a release adds its own.
+//! Each release has a directory here, named by its version or commit, with its stored data as
+//! archives and lists of the names that clients rely on. Existing directories never change; each
+//! release adds its own.
 
 mod nodes;
 mod promises;

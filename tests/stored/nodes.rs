@@ -1,8 +1,8 @@
-//! An upgrade in place: the machine has the folders of an earlier release, and the containers of
-//! its agent still run. No container is created again, every object is the same, and the next
+//! An upgrade in place: the machine has the directories of an earlier release, and the containers
+//! of its agent still run. No container is created again, every object is the same, and the next
 //! commit runs.
 //!
-//! An archive has the folders, their old path (`then/folder`), the objects that kubectl listed
+//! An archive has the directories, their old path (`then/folder`), the objects that kubectl listed
 //! (`then/objects.json`), and request bodies that create Docker's network and containers again.
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
@@ -32,7 +32,7 @@ const KEPT: [&str; 7] = [
 /// A machine of an earlier release.
 struct Machine {
     world: World,
-    /// The path of the machine's folders when they were stored.
+    /// The path of the machine's directories when they were stored.
     folder: String,
     objects: Vec<Value>,
 }
@@ -50,7 +50,7 @@ impl Machine {
         Some(Self { world, folder, objects })
     }
 
-    /// The path of the folders now.
+    /// The path of the directories now.
     fn here(&self) -> String {
         self.world.path("").to_str().unwrap().trim_end_matches('/').to_owned()
     }
@@ -147,7 +147,7 @@ fn path_of(object: &Value) -> String {
     }
 }
 
-/// Starts this build on the stored folders of a server and an agent.
+/// Starts this build on the stored directories of a server and an agent.
 fn opens_node(test: &str, archive: &[u8]) {
     let Some(machine) = Machine::unpack(test, archive) else { return };
     let w = &machine.world;
@@ -170,7 +170,7 @@ fn opens_node(test: &str, archive: &[u8]) {
     machine.runs_what_ran(&ids, "shop/more");
 }
 
-/// Starts this build on the stored folder of a cluster of `mainstay dev`.
+/// Starts this build on the stored directory of a cluster of `mainstay dev`.
 fn opens_dev(test: &str, archive: &[u8]) {
     let Some(machine) = Machine::unpack(test, archive) else { return };
     let w = &machine.world;
@@ -211,8 +211,8 @@ fn single_machine_cluster_keeps_working_after_upgrade() {
     }
 }
 
-/// The archive has the folder of `mainstay dev` with a StatefulSet whose volume holds a file, and
-/// the lists of a server's archive. Its containers are gone, as after a reboot.
+/// The archive has the directory of `mainstay dev` with a StatefulSet whose volume holds a file,
+/// and the lists of a server's archive. Its containers are gone, as after a reboot.
 #[test]
 fn an_upgraded_cluster_keeps_the_data_of_its_volumes() {
     let Some(w) = World::up("an_upgraded_cluster_keeps_the_data_of_its_volumes", 1) else { return };

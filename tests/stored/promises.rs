@@ -1,8 +1,8 @@
-//! Names and fields that users' programs rely on: each file of a release's folder lists the
+//! Names and fields that users' programs rely on: each file of a release's directory lists the
 //! promises of that release, one per line. Every line must be true of this build.
 //!
-//! `RELEASE=name cargo test --test integration stored::` writes the folder `name` from this build
-//! instead, with the archives.
+//! `RELEASE=name cargo test --test integration stored::` writes the directory `name` from this
+//! build instead, with the archives.
 
 use std::{
     collections::BTreeSet,
@@ -21,7 +21,7 @@ fn here() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored")
 }
 
-/// The folder that this build writes when `RELEASE` is set.
+/// The directory that this build writes when `RELEASE` is set.
 pub(crate) fn release() -> Option<PathBuf> {
     let folder = here().join(std::env::var_os("RELEASE")?);
     fs::create_dir_all(&folder).unwrap();
@@ -31,7 +31,7 @@ pub(crate) fn release() -> Option<PathBuf> {
 /// The name and the archive `file` of each release.
 pub(crate) fn archives(file: &str) -> Vec<(String, Vec<u8>)> {
     let folders = fs::read_dir(here()).unwrap().map(|entry| entry.unwrap().path());
-    // The folder that this run writes is not complete yet.
+    // The directory that this run writes is not complete yet.
     let folders = folders.filter(|folder| folder.is_dir() && Some(folder) != release().as_ref());
     let archive = |folder: PathBuf| {
         let path = folder.join(file);
@@ -94,7 +94,7 @@ fn bracket<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     rest.split_once(']').map(|(inner, _)| inner)
 }
 
-/// Adds a verb with its arguments, options, defaults and possible values.
+/// Adds a subcommand with its arguments, options, defaults and possible values.
 fn command_line(verb: &[&str], lines: &mut Lines) {
     let help = help(verb);
     let name = [&["mainstay"], verb].concat().join(" ");
@@ -184,7 +184,7 @@ fn is_nullable(schema: &Value) -> bool {
     types(schema).contains(&"null") || choices(schema).any(is_nullable)
 }
 
-/// The promises in the schemas of mainstay's own answers, files and kinds. Other tests check
+/// The promises in the schemas of mainstay's own responses, files and kinds. Other tests check
 /// Kubernetes' kinds.
 fn fields(wanted: impl Fn(&str) -> bool) -> Lines {
     let mut lines = Lines::new();

@@ -1,4 +1,4 @@
-//! Records the state that a release leaves on a machine: folders, a list of its objects, and
+//! Records the state that a release leaves on a machine: directories, a list of its objects, and
 //! request bodies that create its Docker network and containers again.
 
 use std::{fs, path::Path};
@@ -67,7 +67,7 @@ fn files() -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Runs a server and an agent, and archives their folders.
+/// Runs a server and an agent, and archives their directories.
 pub(crate) fn node(w: &World) -> Vec<u8> {
     w.servers(1, CALM);
     w.agents(&[1]);
@@ -82,7 +82,7 @@ pub(crate) fn node(w: &World) -> Vec<u8> {
     pack(w, &["s1", "a1", "repo.git", "then"])
 }
 
-/// Runs a cluster with `mainstay dev`, and archives its folder.
+/// Runs a cluster with `mainstay dev`, and archives its directory.
 pub(crate) fn dev(w: &World) -> Vec<u8> {
     let dir = w.path("dev");
     let dir = dir.to_str().unwrap();
@@ -125,7 +125,7 @@ fn list(w: &World, server: &Path) {
     write(&then.join("containers.json"), &containers);
 }
 
-/// The answer of the server with this folder to its administrator.
+/// The response of the server with this directory to its administrator.
 pub(crate) fn get(w: &World, server: &Path, path: &str) -> Value {
     let file = |name: &str| server.join("pki").join(name).display().to_string();
     let url = format!("https://{}:6443{path}", World::address(1));

@@ -55,7 +55,7 @@ const PATHS: [&str; 39] = [
     "/version",
 ];
 
-/// Sends a method that no route has: the refusal names the methods of the route.
+/// Sends a method that no route has: the rejection names the methods of the route.
 fn methods(client: &Client, path: &str) -> Option<String> {
     let request = Request::builder().method("TRACE").uri(path);
     let request = request.body(Body::from(Bytes::new())).unwrap();

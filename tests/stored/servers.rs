@@ -1,7 +1,8 @@
-//! This build opens a server's folder of an earlier release: nothing is lost, and the server works.
+//! This build opens a server's directory of an earlier release: nothing is lost, and the server
+//! works.
 //!
-//! An archive has the folder of a server (`server`), its repository (`repo.git`), and the objects
-//! that kubectl listed (`objects.json`, `names.txt`). The release made it in `/tmp/st`, by
+//! An archive has the directory of a server (`server`), its repository (`repo.git`), and the
+//! objects that kubectl listed (`objects.json`, `names.txt`). The release made it in `/tmp/st`, by
 //! `mainstay init --source file:///tmp/st/repo.git --advertise 127.0.0.1:6443`. The namespace `own`
 //! has the Secret `db` with `password: kept`.
 
@@ -54,7 +55,7 @@ const KEPT: [&str; 6] = [
     "/spec/template",
 ];
 
-/// A copy of a stored folder; its server is stopped when this value is dropped.
+/// A copy of a stored directory; its server is stopped when this value is dropped.
 pub(crate) struct Stored(tempfile::TempDir);
 
 impl Stored {
@@ -80,7 +81,7 @@ impl Stored {
         self.0.path().join("server")
     }
 
-    /// The server's folder of the first release.
+    /// The server's directory of the first release.
     pub(crate) fn first() -> Self {
         Self::unpack(include_bytes!("9a41561/server.tar.gz"))
     }

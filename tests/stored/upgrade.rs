@@ -82,7 +82,7 @@ fn config_map(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"by": name}})
 }
 
-/// A namespace in which writes are no commits: they only go to the log.
+/// A namespace in which writes create no commits: they only go to the log.
 const LAB: &str = r#"{"apiVersion": "v1", "kind": "Namespace",
     "metadata": {"name": "lab", "annotations": {"mainstay.io/writes": "direct"}}}"#;
 
@@ -95,7 +95,7 @@ struct Traffic {
     written: BTreeSet<String>,
     /// The longest time between two acknowledged writes.
     pause: Duration,
-    /// The answers of the Service that were none.
+    /// Requests to the Service that got no response.
     unanswered: u32,
     answered: u32,
 }
@@ -113,7 +113,7 @@ fn traffic(w: &World, stop: &AtomicBool) -> Traffic {
         }
         let name = format!("n{n}");
         let body = config_map(&name).to_string();
-        // A write without an answer is repeated through the next server: it may have been done.
+        // A write without a response is repeated through the next server: it may have been done.
         let written = (0..9).any(|attempt| {
             let server = World::address([1, 2, 3][(n + attempt) % 3]);
             let url = format!("https://{server}:6443{MAPS}");
@@ -218,7 +218,7 @@ fn machines_are_replaced_one_after_the_other_while_the_cluster_works() {
         let mut order: Vec<u8> = (1..=3).filter(|node| *node != leader).collect();
         order.push(leader);
         replace_agent(&w, 3);
-        // While a server of the earlier release is a member, the way back is open.
+        // Downgrading is possible while a server of the earlier release is a member.
         replace_server(&w, order[0], None, &commit);
         replace_server(&w, order[0], Some(&program), &commit);
         for (n, node) in order.into_iter().enumerate() {
@@ -272,7 +272,7 @@ fn namespaced(name: &str) -> String {
     value.to_string()
 }
 
-/// The answer of the server on this node to the administrator of server 1.
+/// The response of the server on this node to the administrator of server 1.
 fn get_at(w: &World, node: u8, path: &str) -> Value {
     let file = |name: &str| w.server_dir(1).join("pki").join(name).display().to_string();
     let url = format!("https://{}:6443{path}", World::address(node));

@@ -140,7 +140,7 @@ fn debug(w: &World, k: &Kubectl) {
     assert!(outcome.out.contains("1/1") && outcome.out.contains("Running"), "{}", outcome.out);
 }
 
-/// What must not happen: a command that a user runs by hand, and that runs again or stays.
+/// A manually run command must not run again or be left behind.
 fn once(w: &World, k: &Kubectl) {
     let (run, image) = (|args: &[&str]| k.run(w, PROTOCOLS[0], args), kubectl::IMAGE);
     let (image, tip) = (format!("--image={image}"), w.bare(&["rev-parse", "HEAD"]));

@@ -26,12 +26,12 @@ const ARTICLES: [&str; 4] = [
 const READING: [&str; 5] =
     ["kubectl get", "kubectl describe", "kubectl logs", "kubectl top", "curl"];
 
-/// A `mainstay dev` cluster, and the folder in which commands are typed.
-struct Desk {
+/// A `mainstay dev` cluster, and the directory in which commands are typed.
+struct TaskRunner {
     dir: tempfile::TempDir,
 }
 
-impl Desk {
+impl TaskRunner {
     fn new() -> Self {
         let desk = Self { dir: tempfile::tempdir().unwrap() };
         let started = desk.mainstay(&["dev", "--detach"]);
@@ -90,7 +90,7 @@ impl Desk {
     }
 }
 
-impl Drop for Desk {
+impl Drop for TaskRunner {
     fn drop(&mut self) {
         let stopped = self.mainstay(&["dev", "stop", "--clean"]);
         if !stopped.status.success() {
@@ -109,7 +109,7 @@ fn commands_from_kubernetes_tutorials_work() {
     node::inside(&testutil::test_name(), async {
         node::load_as(&["nginx:1.14.2", "nginx:1.16.1"], &["/testpod", "serve", "80"]).await;
         node::load_as(&["hello-world:1.0"], &["/testpod", "serve", "8080"]).await;
-        let desk = Desk::new();
+        let desk = TaskRunner::new();
         for article in ARTICLES {
             desk.follow(article);
         }

@@ -1,4 +1,4 @@
-//! The write that the admission rules check, and their refusal.
+//! The write that admission rules check, and the rejection that they can return.
 
 use kinds::KindInfo;
 use model::Object;
@@ -17,7 +17,7 @@ pub struct Attempt<'a> {
     pub live: Option<&'a Object>,
 }
 
-/// The reason for a refusal.
+/// The reason for a rejection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{resource} {name:?} is forbidden: {why}")]
 pub struct Refusal {
@@ -25,7 +25,7 @@ pub struct Refusal {
     pub resource: String,
     /// The name of the object.
     pub name: String,
-    /// The broken rule, in Kubernetes' words.
+    /// The violated rule, in Kubernetes' wording.
     pub why: String,
 }
 

@@ -1,7 +1,7 @@
-//! Nodes that a user deleted are shut out: certificates that they had before count no longer.
+//! Denies access to nodes that a user deleted: their earlier certificates are no longer valid.
 //!
-//! A ConfigMap of `kube-system` has the time of each deletion, for as long as a certificate from
-//! before can be valid. A machine that joins again gets a new certificate, which counts.
+//! A ConfigMap in `kube-system` records the time of each deletion for as long as an earlier
+//! certificate can be valid. A node that rejoins gets a new certificate, which is valid.
 
 use k8s_openapi::{
     api::core::v1::{ConfigMap, Node},
@@ -14,10 +14,10 @@ use state::{Expect, Op, Part, View};
 /// The namespace and the name of the ConfigMap.
 pub const RECORD: (&str, &str) = ("kube-system", "mainstay-deleted-nodes");
 
-/// The beginning of a node's name in its certificate.
+/// The prefix of a node's name in its certificate.
 const USER: &str = "system:node:";
 
-/// Seconds for which a deletion is kept: the 90 days of a certificate, and some days more.
+/// How long a deletion is recorded, in seconds: the 90-day certificate lifetime plus a margin.
 const KEPT_SECONDS: i64 = 100 * 86_400;
 
 /// The operation that records the deletion of a node; `None` for an object that is not a node with
@@ -45,7 +45,7 @@ pub fn record(view: &View, node: &Object, now: Timestamp) -> Option<Op> {
     Some(Op::Put { object, expect, part: Part::Main })
 }
 
-/// The time at which a node of this name was deleted last.
+/// The time at which a node with this name was last deleted.
 pub fn deleted_at(view: &View, node: &NodeName) -> Option<Timestamp> {
     let (namespace, name) = RECORD;
     let record: &ConfigMap = view.get(namespace, name)?;
@@ -57,8 +57,8 @@ fn time(text: &Value) -> Option<Timestamp> {
     Some(Timestamp(at.as_millisecond()))
 }
 
-/// The earliest time at which a new certificate for the node is issued, so that it counts: a
-/// certificate names whole seconds, and the clocks of two servers may differ.
+/// The earliest issue time at which a new certificate for the node is valid: certificates have a
+/// resolution of one second, and the clocks of two servers may differ.
 pub fn issue_at(view: &View, node: &NodeName, now: Timestamp) -> Timestamp {
     deleted_at(view, node).map_or(now, |deleted| now.max(deleted.plus_seconds(1)))
 }
@@ -88,8 +88,8 @@ mod tests {
         Object::from_value(&value).unwrap()
     }
 
-    /// Must not happen: a stolen certificate of a deleted node opens a session, or a machine that
-    /// joined again has none.
+    /// Guards against a stolen certificate of a deleted node opening a session, and against a
+    /// rejoined node being denied one.
     #[test]
     fn only_certificates_issued_before_node_deletion_are_rejected() {
         let mut state = State::default();
@@ -103,7 +103,7 @@ mod tests {
         for other in ["system:node:b", "a", "system:node:", "mainstay:server"] {
             assert!(!is_out(&state, other, NOW), "{other}");
         }
-        // The server that lets the machine join again has a clock that is behind.
+        // The clock of the server that the node rejoins through is behind.
         let again = issue_at(state.view(), &NodeName::new("a"), NOW.plus_seconds(-5));
         assert!(!is_out(&state, "system:node:a", again));
         assert_eq!(issue_at(state.view(), &NodeName::new("b"), NOW), NOW);

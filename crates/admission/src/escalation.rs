@@ -1,16 +1,17 @@
-//! Compares the rules of a role with the rights of the user or source that grants them
+//! Compares the rules of a role with the permissions of the user or source that grants them
 //! (kubernetes.io/docs/reference/access-authn-authz/rbac, privilege escalation prevention).
 
 use k8s_openapi::api::rbac::v1::PolicyRule;
 use state::View;
 
-use super::rbac::{self, Who};
+use super::rbac::{self, RbacUser};
 
-/// Most combinations of verb, group, resource and name that are compared for one role. Their number
-/// is a product, so a small role can have billions; `admin` has about 500.
+/// Maximum number of combinations of verb, group, resource and name compared for one role. The
+/// count is a product, so a small role can have billions; `admin` has about 500.
 const PARTS_MAX: usize = 50_000;
 
-/// The rule that an aggregated role counts as: it gets the rules of roles that are selected later.
+/// The rule that an aggregated role is treated as, because it also gets the rules of roles that are
+/// selected later.
 pub fn everything() -> PolicyRule {
     let all = || Some(vec!["*".to_owned()]);
     PolicyRule {
@@ -21,11 +22,11 @@ pub fn everything() -> PolicyRule {
     }
 }
 
-/// The parts of `rules` that a user lacks: one verb, group, resource and name each. Rules with too
-/// many parts count as missing, so they need the verb `escalate` or `bind`.
+/// The parts of `rules` that a user does not have: one verb, group, resource and name each. Rules
+/// with too many parts are treated as missing, so they require the verb `escalate` or `bind`.
 pub fn missing(
     view: &View,
-    who: Who<'_>,
+    who: RbacUser<'_>,
     namespace: &str,
     rules: &[PolicyRule],
 ) -> Vec<PolicyRule> {

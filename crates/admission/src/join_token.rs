@@ -1,10 +1,9 @@
-//! The secret of a join token, as its Secret stores it: only its hash, so that who reads the Secret
-//! cannot join.
+//! Storage of join tokens. The Secret stores only a hash, so reading it is not enough to join.
 
 use k8s_openapi::api::core::v1::Secret;
 use sha2::{Digest, Sha256};
 
-/// The type of the Secrets, which is kubeadm's.
+/// The Secret type, the same as kubeadm's.
 pub const TYPE: &str = "bootstrap.kubernetes.io/token";
 
 /// The field with the hash of the whole token.
@@ -33,7 +32,7 @@ pub fn is_stored(stored: &Secret, token: &str) -> bool {
     }
 }
 
-/// Whether two secrets are the same, in a time that depends on their length alone.
+/// Compares two secrets in constant time (depending only on their length).
 pub fn is_same(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |differ, (x, y)| differ | (x ^ y)) == 0
 }
@@ -61,7 +60,7 @@ mod tests {
             secret(&[(HASH, "")]),
             secret(&[(HASH, plain)]),
             secret(&[(PLAIN, &hash)]),
-            // Must not happen: who adds a field to the Secret of a token can join.
+            // Adding a field to a token's Secret must not be enough to join.
             secret(&[(HASH, "sha256:00"), (PLAIN, plain)]),
         ] {
             assert!(!is_stored(&wrong, token), "{wrong:?}");

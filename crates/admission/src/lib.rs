@@ -1,14 +1,13 @@
-//! The rules that the objects of a cluster set for new objects: defaults of a namespace,
-//! priorities, limits, quotas, Pod Security Standards.
+//! Admission rules that cluster objects define for new objects: namespace defaults, priorities,
+//! limits, quotas and Pod Security Standards.
 //!
-//! In: an [`Attempt`] to write an object, and the new value. Out: the value with the defaults that
-//! follow from State ([`complete`]), or a [`Refusal`]; also warnings for the author, and the
-//! amounts that are charged to quotas ([`Ledger`]). Called by the API's write path and by the
-//! controllers that create pods, so that the same rules apply to all pods. Everything here is pure.
-//! Never here: the identity of the user (`api`), or the rules of a kind for its own objects
-//! (`kinds`).
+//! Input: an [`Attempt`] to write an object, and the new value. Output: the value with the defaults
+//! derived from State ([`complete`]), or a [`Refusal`]; also warnings for the author, and the
+//! amounts charged to quotas ([`Ledger`]). Called by the API's write path and by the controllers
+//! that create pods, so that the same rules apply to all pods. The crate is pure. Not here: the
+//! identity of the user (`api`) and per-kind validation (`kinds`).
 //!
-//! | rule | fills in | refuses |
+//! | rule | mutates | rejects |
 //! |---|---|---|
 //! | [`pod`]: service account, tolerations, priority | yes | yes |
 //! | [`runtime_class`]: overhead, nodes that have the runtime | yes | yes |
@@ -16,14 +15,14 @@
 //! | [`pod_security`]: Pod Security Standards | | and warns |
 //! | [`quota`]: ResourceQuota; checked last, since it charges amounts | | yes |
 //!
-//! [`validating`] asks the ValidatingAdmissionPolicies, which look at who writes as well: it is
-//! asked for what users and commits write, and not for what controllers do. [`mutating`] changes
-//! objects as the MutatingAdmissionPolicies say, before webhooks see them. [`webhooks`] says which
-//! webhooks a write is sent to and what their answers mean; whoever calls it asks them.
+//! [`validating`] evaluates ValidatingAdmissionPolicies, which also consider the user: it runs for
+//! writes by users and commits, but not by controllers. [`mutating`] applies
+//! MutatingAdmissionPolicies before webhooks see the object. [`webhooks`] selects the webhooks for
+//! a write and interprets their responses; the caller sends the requests.
 //!
-//! [`rbac`] finds the permissions that roles and their bindings grant. [`network`] says which
-//! connections between pods NetworkPolicies allow. [`join_token`] says which tokens let machines
-//! join, and [`deleted_nodes`] which certificates of nodes count no longer.
+//! [`rbac`] computes the permissions that roles and bindings grant. [`network`] determines which
+//! connections between pods NetworkPolicies allow. [`join_token`] determines which tokens let nodes
+//! join, and [`deleted_nodes`] which node certificates are no longer valid.
 
 mod attempt;
 pub mod deleted_nodes;
@@ -51,7 +50,7 @@ pub use write::{Write, Writer};
 
 use model::Object;
 
-/// Adds the defaults that follow from State, before the value is decoded.
+/// Adds the defaults derived from State, before the value is decoded.
 pub fn complete(attempt: &Attempt<'_>, value: &mut Value) -> Result<(), Refusal> {
     if !attempt.creates_pod() || !value["spec"].is_object() {
         return Ok(());

@@ -111,7 +111,7 @@ fn is_claim(attempt: &Attempt<'_>) -> bool {
     attempt.is("", "persistentvolumeclaims")
 }
 
-/// Refuses an object that is not within the limits of its namespace.
+/// Rejects an object that violates the limits of its namespace.
 pub(super) fn validate(attempt: &Attempt<'_>, value: &Value) -> Result<(), Refusal> {
     if !concerns(attempt) {
         return Ok(());

@@ -1,5 +1,5 @@
-//! MutatingAdmissionPolicies and their bindings: they change the object of a write before it is
-//! checked (kubernetes.io/docs/reference/access-authn-authz/mutating-admission-policy).
+//! MutatingAdmissionPolicies and their bindings, which modify an object before it is validated
+//! (kubernetes.io/docs/reference/access-authn-authz/mutating-admission-policy).
 
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingAdmissionPolicySpec, ParamRef,
@@ -23,13 +23,12 @@ struct PolicyUse<'a> {
 }
 
 /// Whether any policy applies to a write.
-pub(crate) fn is_heard(write: &Write<'_>) -> bool {
+pub(crate) fn has_matching_hooks(write: &Write<'_>) -> bool {
     write.view.kinds().has_mutations() && !bound(&Scene::of(write)).is_empty()
 }
 
-/// The object with the changes of all policies; `None` when no policy changes it. With `again`,
-/// only those policies are asked that look at the changes of others (`reinvocationPolicy:
-/// IfNeeded`).
+/// The object after all policies are applied; `None` if no policy changes it. With `again`, only
+/// policies with `reinvocationPolicy: IfNeeded` are evaluated.
 pub fn mutate(write: &Write<'_>, merge: Merge<'_>, again: bool) -> Result<Option<Object>, Veto> {
     if !write.view.kinds().has_mutations() || write.new.is_none() {
         return Ok(None);
@@ -122,7 +121,10 @@ impl PolicyUse<'_> {
         };
         let object = reread(write, value)?;
         match object.as_ref().filter(|object| Some(object.key()) != write.key()) {
-            Some(other) => Err(format!("it may not make another object, {}", other.key())),
+            Some(other) => Err(format!(
+                "a mutation must not change the identity of the object (got {})",
+                other.key()
+            )),
             None => Ok(object),
         }
     }

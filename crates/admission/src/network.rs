@@ -1,12 +1,12 @@
 //! The connections between pods that NetworkPolicies allow.
 //!
-//! In: the NetworkPolicies, pods and namespaces of a View. Out: for a node, each policy with
-//! addresses in place of selectors ([`resolved`]), so that the node needs to know no other pod; for
-//! people, the policies that refuse a connection ([`refusals`]).
+//! Input: the NetworkPolicies, pods and namespaces of a View. Output: for nodes, each policy with
+//! its selectors resolved to addresses ([`resolved`]), so that a node does not need to know other
+//! pods; for users, the policies that deny a connection ([`refusals`]).
 //!
-//! A pod is isolated in one direction when a policy of its namespace selects it for that direction.
-//! An isolated pod takes part in the connections that at least one of these policies allows. A
-//! connection needs the consent of both ends.
+//! A pod is isolated in one direction when a policy in its namespace selects it for that direction.
+//! An isolated pod can only have connections that at least one of these policies allows. A
+//! connection must be allowed at both ends.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,9 +28,9 @@ use kinds::networking::isolation::{Direction, isolates, named_port, selects};
 use model::{Cidr, Object, Selector};
 use state::View;
 
-/// The policy with the addresses of pods in place of selectors, and with numbers for the named
-/// ports of egress rules. A rule that no pod fits any more is left out: a rule without peers would
-/// allow everybody.
+/// The policy with selectors resolved to pod addresses, and the named ports of egress rules
+/// resolved to numbers. A rule that no longer matches any pod is omitted, because a rule without
+/// peers would allow all traffic.
 pub fn resolved(view: &View, policy: &NetworkPolicy) -> NetworkPolicy {
     let namespace = policy.metadata.namespace.as_deref().unwrap_or_default();
     let Some(spec) = &policy.spec else { return policy.clone() };
@@ -51,7 +51,7 @@ pub fn resolved(view: &View, policy: &NetworkPolicy) -> NetworkPolicy {
     NetworkPolicy { spec: Some(spec), metadata: policy.metadata.clone() }
 }
 
-/// A rule with addresses; one more rule for each number that its named ports have.
+/// The rule with resolved addresses, plus one rule for each number that its named ports resolve to.
 fn egress_rules(
     view: &View,
     namespace: &str,
@@ -111,7 +111,7 @@ fn blocks(
     (!all.is_empty()).then_some(all)
 }
 
-/// Whether a range has an address.
+/// Whether a range contains an address.
 fn holds(block: &IPBlock, ip: IpAddr) -> bool {
     let contains =
         |range: &String| range.parse().is_ok_and(|range: Cidr<IpAddr>| range.contains(ip));
@@ -162,14 +162,15 @@ pub struct Connection<'a> {
     pub from: &'a Pod,
     /// The pod that it connects to.
     pub to: &'a Pod,
-    /// The port of that pod; `None` for any port, which only rules without ports allow for sure.
+    /// The destination port; `None` for any port, which only rules without ports are certain to
+    /// allow.
     pub port: Option<i32>,
     /// `TCP`, `UDP` or `SCTP`.
     pub protocol: &'a str,
 }
 
-/// The policies that refuse a connection, with the direction for which they isolate a pod. None of
-/// them allows the connection. Empty when it is allowed for one family of addresses, because
+/// The policies that deny a connection, each with the direction in which it isolates a pod. None of
+/// them allows the connection. Empty if the connection is allowed for one IP family, because
 /// clients try all addresses of a pod.
 pub fn refusals<'a>(view: &'a View, connection: Connection<'_>) -> Vec<(Direction, &'a Object)> {
     let Connection { from, to, .. } = connection;
@@ -179,13 +180,13 @@ pub fn refusals<'a>(view: &'a View, connection: Connection<'_>) -> Vec<(Directio
     let (callers, called) = (addresses(from), addresses(to));
     let ends = callers.iter().flat_map(|by| called.iter().map(move |at| (*by, *at)));
     let ends = ends.filter(|(by, at)| by.is_ipv4() == at.is_ipv4());
-    let mut by_family = ends.map(|(by, at)| refusals_between(view, &connection, by, at));
+    let mut by_family = ends.map(|(by, at)| denials_between(view, &connection, by, at));
     let first = by_family.next().unwrap_or_default();
     if by_family.any(|refusals| refusals.is_empty()) { vec![] } else { first }
 }
 
 /// The same for the connection from one address to another.
-fn refusals_between<'a>(
+fn denials_between<'a>(
     view: &'a View,
     connection: &Connection<'_>,
     by: IpAddr,

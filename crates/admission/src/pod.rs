@@ -14,8 +14,8 @@ use super::{Attempt, Refusal};
 /// own toleration.
 const TOLERATION_SECONDS: i64 = 300;
 
-/// The service account of a pod without one. A new namespace gets this account after a moment; a
-/// pod that is created earlier is accepted all the same (Kubernetes makes it wait).
+/// The service account of a pod that specifies none. It is created shortly after its namespace; a
+/// pod created before that is still accepted (Kubernetes makes it wait).
 const DEFAULT_ACCOUNT: &str = "default";
 
 /// The taints that every pod tolerates for a while.
@@ -46,19 +46,19 @@ pub(super) fn service_account(attempt: &Attempt<'_>, value: &mut Value) -> Resul
     Ok(())
 }
 
-/// The ConfigMap of `kube-system` with the times of the leader's configuration that all servers go
-/// by, and its entry for the seconds that pods stay on a lost node. There is none while the times
-/// are the usual ones.
+/// The ConfigMap in `kube-system` with the timing settings from the leader's configuration, which
+/// all servers use, and its key for the seconds that pods stay on a lost node. It does not exist
+/// while the settings have their defaults.
 pub const TIMES: (&str, &str) = ("mainstay-times", "lostNodeSeconds");
 
-/// How long a pod that does not say otherwise stays on a node that is not ready or not reachable.
+/// How long a pod stays on a not-ready or unreachable node by default.
 fn lost_node_seconds(view: &View) -> i64 {
     let times: Option<&ConfigMap> = view.get("kube-system", TIMES.0);
     let seconds = times.and_then(|times| times.data.as_ref()?.get(TIMES.1)?.parse().ok());
     seconds.unwrap_or(TOLERATION_SECONDS)
 }
 
-/// Lets a pod stay for a while on a node that does not answer.
+/// Adds tolerations that let a pod stay on an unreachable node for a limited time.
 pub(super) fn tolerations(view: &View, value: &mut Value) {
     let list = &mut value["spec"]["tolerations"];
     if list.is_null() {

@@ -12,7 +12,7 @@ use super::{Attempt, Refusal, pod::namespace_and_name, pod_standards};
 
 const LABEL: &str = "pod-security.kubernetes.io/";
 
-/// Refuses a pod that does not meet the level of its namespace, and returns warnings.
+/// Rejects a pod that does not meet the level of its namespace, and returns warnings.
 pub(super) fn validate(attempt: &Attempt<'_>, value: &Value) -> Result<Vec<String>, Refusal> {
     let Some(pod) = pod_of(attempt, value) else { return Ok(Vec::new()) };
     let (namespace, name) = namespace_and_name(value);

@@ -1,7 +1,7 @@
 //! The checks of the Pod Security Standards, with the order and the messages of Kubernetes 1.37.
 //!
-//! There are two differences. Versions before 1.31 get the rules of 1.31. Pods that name Windows as
-//! their system get no exemptions, because every node runs Linux.
+//! There are two differences. Versions before 1.31 get the rules of 1.31. Pods that specify Windows
+//! as their OS get no exemptions, because every node runs Linux.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ const DEFAULT_CAPABILITIES: [&str; 13] = [
     "SYS_CHROOT",
 ];
 
-/// Kernel settings that affect only the pod.
+/// Sysctls that affect only the pod.
 const SAFE_SYSCTLS: [&str; 10] = [
     "kernel.shm_rmid_forced",
     "net.ipv4.ip_local_port_range",
@@ -59,7 +59,7 @@ const SAFE_VOLUMES: [&str; 9] = [
     "secret",
 ];
 
-/// Further safe kernel settings, each with the first minor version that allows it.
+/// Additional safe sysctls, each with the first minor version that allows it.
 const NEWER_SYSCTLS: [(&str, u32); 4] = [
     ("net.ipv4.tcp_rmem", 32),
     ("net.ipv4.tcp_wmem", 32),
@@ -128,7 +128,7 @@ fn rule(what: &str, broken: &[&str], must: &str) -> Option<String> {
     (!broken.is_empty()).then(|| format!("{what} ({} {must})", listed("container", broken)))
 }
 
-/// Who has a forbidden setting: `pod`, `container "a"`, or `pod and container "a"`.
+/// Where a forbidden setting is set: `pod`, `container "a"`, or `pod and container "a"`.
 fn setters(spec: &Value, bad: impl Fn(&Value) -> bool) -> Option<String> {
     let pod = bad(spec).then(|| "pod".to_owned());
     let broken = names(spec, bad);
@@ -146,8 +146,7 @@ fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
-/// The types of a kind of profile that do not confine, in the pod and its containers, and who sets
-/// them.
+/// The non-confining profile types set in the pod and its containers, and where they are set.
 fn weak_profiles<'a>(spec: &'a Value, field: &str) -> (Option<String>, BTreeSet<&'a str>) {
     fn weak<'v>(of: &'v Value, field: &str) -> Option<&'v str> {
         let type_ = of["securityContext"][field]["type"].as_str();
@@ -187,7 +186,8 @@ fn app_armor(pod: &Value) -> Option<String> {
     })
 }
 
-/// Probes and hooks are sent by the node, so with a host they reach what only the node reaches.
+/// Probes and hooks are sent from the node, so setting a host would give access to endpoints that
+/// only the node can reach.
 fn probe_hosts(spec: &Value) -> Option<String> {
     fn hosts(container: &Value) -> Vec<&str> {
         let probes = ["livenessProbe", "readinessProbe", "startupProbe"].map(|p| &container[p]);

@@ -1,10 +1,10 @@
 //! ResourceQuotas: the total amounts that the objects of a namespace may use
 //! (kubernetes.io/docs/concepts/policy/resource-quotas).
 //!
-//! The usage is counted from the View at each write, so no counter can become wrong. The new usage
-//! is written to the quota's status in the same command as the object, at the version that was
-//! counted: when two writes count the same version, the log accepts one of them, and the other
-//! counts again.
+//! Usage is computed from the View on each write, so no counter can drift. The new usage is written
+//! to the quota's status in the same command as the object, conditional on the version that was
+//! read: when two writes read the same version, the Raft log accepts one, and the other recomputes
+//! the usage.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct Ledger<'a> {
     pages: BTreeMap<Key, Page<'a>>,
 }
 
-/// One quota, with its present usage.
+/// One quota, with its current usage.
 struct Page<'a> {
     stored: &'a Object,
     hard: Amounts,
@@ -36,8 +36,8 @@ impl<'a> Ledger<'a> {
         Self { view, pages: BTreeMap::new() }
     }
 
-    /// Charges a new object to every quota of its namespace. When one quota is exceeded, the object
-    /// is refused, and no quota is charged.
+    /// Charges a new object to every quota of its namespace. If any quota is exceeded, the object
+    /// is rejected and no quota is charged.
     pub(super) fn charge(
         &mut self,
         attempt: &Attempt<'_>,
@@ -69,9 +69,9 @@ impl<'a> Ledger<'a> {
         Ok(())
     }
 
-    /// The operations that write the new usage of each quota, at the version that was counted. They
-    /// must be in the same command as the objects, before them. When two servers count the same
-    /// quota at the same time, one of them is refused and counts again.
+    /// The operations that write the new usage of each quota, conditional on the version that was
+    /// read. They must precede the objects in the same command. When two servers charge the same
+    /// quota concurrently, one is rejected and recomputes the usage.
     pub fn charges(self) -> Vec<Op> {
         let charged = self.pages.into_values().filter(|page| page.charged);
         charged.filter_map(|page| page.written()).collect()
@@ -139,7 +139,7 @@ fn specified(
     Err(attempt.refused(&object.key().name, &why))
 }
 
-/// Refuses an object that would exceed a quota.
+/// Rejects an object that would exceed a quota.
 fn check_quota(
     attempt: &Attempt<'_>,
     Page { stored, hard, used, .. }: &Page<'_>,

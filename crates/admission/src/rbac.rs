@@ -15,14 +15,14 @@ const ALL: &str = "*";
 
 /// The user.
 #[derive(Clone, Copy, Debug)]
-pub struct Who<'a> {
+pub struct RbacUser<'a> {
     /// `jane`, `system:serviceaccount:shop:web`
     pub name: &'a str,
     /// The groups of the user.
     pub groups: &'a [String],
 }
 
-impl<'a> Who<'a> {
+impl<'a> RbacUser<'a> {
     /// Namespace and name of the service account, if the user is one.
     fn service_account(&self) -> Option<(&'a str, &'a str)> {
         self.name.strip_prefix("system:serviceaccount:")?.split_once(':')
@@ -54,7 +54,7 @@ pub struct ResourceRequest<'a> {
 }
 
 /// Whether a role of the user grants a verb.
-pub fn may(view: &View, who: Who<'_>, verb: &str, what: What<'_>) -> bool {
+pub fn may(view: &View, who: RbacUser<'_>, verb: &str, what: What<'_>) -> bool {
     granting(view, who, verb, what).is_some()
 }
 
@@ -70,12 +70,17 @@ pub fn newest(view: &View) -> Revision {
     of::<Role>(view).max(of::<RoleBinding>(view)).max(cluster)
 }
 
-/// The binding and the role that grant a verb, in Kubernetes' words; empty when no role grants it.
-pub fn reason(view: &View, who: Who<'_>, verb: &str, what: What<'_>) -> String {
+/// The binding and the role that grant a verb, in Kubernetes' wording; empty if no role grants it.
+pub fn reason(view: &View, who: RbacUser<'_>, verb: &str, what: What<'_>) -> String {
     granting(view, who, verb, what).map(|bound| bound.reason()).unwrap_or_default()
 }
 
-fn granting<'a>(view: &'a View, who: Who<'a>, verb: &str, what: What<'a>) -> Option<BoundRole<'a>> {
+fn granting<'a>(
+    view: &'a View,
+    who: RbacUser<'a>,
+    verb: &str,
+    what: What<'a>,
+) -> Option<BoundRole<'a>> {
     let namespace = match what {
         What::Path(_) => "",
         What::Resource(request) => request.namespace,
@@ -86,7 +91,7 @@ fn granting<'a>(view: &'a View, who: Who<'a>, verb: &str, what: What<'a>) -> Opt
 
 /// All rules that apply to a user in a namespace; only the cluster-wide rules when the namespace is
 /// empty.
-pub fn rules_of(view: &View, who: Who<'_>, namespace: &str) -> Vec<PolicyRule> {
+pub fn rules_of(view: &View, who: RbacUser<'_>, namespace: &str) -> Vec<PolicyRule> {
     let roles = bound(view, who, namespace);
     roles.flat_map(|bound| rules(view, bound.role, namespace).to_vec()).collect()
 }
@@ -128,7 +133,7 @@ impl BoundRole<'_> {
 /// The roles that are bound to a user.
 fn bound<'a>(
     view: &'a View,
-    who: Who<'a>,
+    who: RbacUser<'a>,
     namespace: &'a str,
 ) -> impl Iterator<Item = BoundRole<'a>> {
     let wide = view.list::<ClusterRoleBinding>(None);
@@ -146,7 +151,7 @@ fn bound<'a>(
 }
 
 /// Whether a subject of a binding is this user; `namespace` is the namespace of the binding.
-fn is(subject: &Subject, who: Who<'_>, namespace: &str) -> bool {
+fn is(subject: &Subject, who: RbacUser<'_>, namespace: &str) -> bool {
     match subject.kind.as_str() {
         "User" => subject.name == who.name,
         "Group" => who.groups.contains(&subject.name),

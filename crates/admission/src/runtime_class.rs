@@ -36,9 +36,9 @@ pub(super) fn fill(attempt: &Attempt<'_>, value: &mut Value) -> Result<(), Refus
     }
 }
 
-/// Sets the overhead of the runtime class; a pod with another overhead is refused.
+/// Sets the overhead of the runtime class; a pod with a different overhead is rejected.
 fn overhead_of(fixed: Option<Amounts>, spec: &mut Value) -> Result<(), &'static str> {
-    // An unreadable pod is refused at admission.
+    // A pod that cannot be decoded is rejected at admission.
     let own: Amounts = model::read(&spec["overhead"]).unwrap_or_default();
     let read = |amounts: &Amounts| -> BTreeMap<String, Quantity> {
         amounts.iter().map(|(name, amount)| (name.clone(), Quantity::of(amount))).collect()

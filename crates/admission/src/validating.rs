@@ -1,4 +1,4 @@
-//! ValidatingAdmissionPolicies and their bindings: they refuse a write, or warn its author
+//! ValidatingAdmissionPolicies and their bindings, which reject a write or warn its author
 //! (kubernetes.io/docs/reference/access-authn-authz/validating-admission-policy).
 
 use k8s_openapi::api::admissionregistration::v1::{
@@ -12,18 +12,18 @@ use state::View;
 
 use crate::write::{Scene, Write, selects};
 
-/// The refusal of a policy.
+/// A denial by a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denial {
     /// The name of the policy, and its message.
     pub why: String,
-    /// The reason of the answer: `Invalid`, `Forbidden`.
+    /// The reason in the response: `Invalid`, `Forbidden`.
     pub reason: String,
 }
 
-/// Whether a policy could refuse a write. Costs nothing when there is no policy.
+/// Whether a policy could reject a write. Costs nothing when there is no policy.
 pub fn concerns(view: &View, info: &KindInfo) -> bool {
-    // A wrong policy must not prevent its own correction.
+    // A broken policy must not block its own fix.
     view.kinds().has_policies() && info.group != "admissionregistration.k8s.io"
 }
 
@@ -67,7 +67,7 @@ pub fn validate(write: &Write<'_>) -> Result<Vec<String>, Denial> {
 }
 
 impl<'a> Scene<'a> {
-    /// The objections of a policy to the write, with the parameters of a binding.
+    /// The violations of a policy by the write, using the parameters of a binding.
     fn objections(
         &self,
         spec: &ValidatingAdmissionPolicySpec,

@@ -1,7 +1,7 @@
-//! Admission webhooks: selects the webhooks for a write, builds the question, and interprets the
-//! answer (kubernetes.io/docs/reference/access-authn-authz/extensible-admission-controllers).
+//! Admission webhooks: selects the webhooks for a write, builds the request, and interprets the
+//! response (kubernetes.io/docs/reference/access-authn-authz/extensible-admission-controllers).
 //!
-//! Pure: the caller sends the questions to the webhooks and passes the answers back.
+//! Pure: the caller sends the requests to the webhooks and passes the responses back.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use k8s_openapi::api::admissionregistration::v1::{
@@ -20,14 +20,14 @@ use crate::{
 
 /// The supported versions of AdmissionReview, the preferred one first.
 const REVIEWS: [&str; 2] = ["v1", "v1beta1"];
-/// Seconds in which a webhook must answer, unless it sets another time.
+/// The default webhook timeout, in seconds.
 const TIMEOUT_SECONDS: u64 = 10;
 
 /// One webhook of a configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Webhook(MutatingWebhook);
 
-/// The answer of a webhook that allows a write.
+/// The response of a webhook that allows a write.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Consent {
     /// The changes that the webhook makes to the object (RFC 6902); may be empty.
@@ -36,21 +36,21 @@ pub struct Consent {
     pub warnings: Vec<String>,
 }
 
-/// The reason why a webhook stops a write.
+/// The reason why a webhook blocks a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Veto {
-    /// The webhook refuses the write: the HTTP status, the reason and the message of the answer.
+    /// The webhook denied the write: the HTTP status, reason and message of the response.
     Denied {
         /// The HTTP status, at least 400.
         code: u16,
-        /// The reason: one of Kubernetes' words; may be empty.
+        /// A Kubernetes status reason; may be empty.
         reason: String,
         /// The webhook's name and its message.
         message: String,
     },
     /// The conditions of the webhook cannot be evaluated.
     Unclear(String),
-    /// The webhook gave no valid answer, and the write needs one.
+    /// The webhook returned no valid response, and the write requires one.
     Unanswered(String),
 }
 
@@ -63,8 +63,8 @@ impl std::fmt::Display for Veto {
     }
 }
 
-/// Whether any webhook, or any policy that changes objects, could apply to objects of this kind.
-/// They are never asked about their own configuration, so that a broken one can be repaired.
+/// Whether any webhook or mutating policy could apply to objects of this kind. They are never
+/// invoked for their own configuration, so that a broken one can be fixed.
 pub fn concerns(view: &View, info: &KindInfo) -> bool {
     let has = |kind: GroupKind| view.of_kind(&kind, None).next().is_some();
     info.group != "admissionregistration.k8s.io"
@@ -73,23 +73,24 @@ pub fn concerns(view: &View, info: &KindInfo) -> bool {
             || has(GroupKind::of::<ValidatingWebhookConfiguration>()))
 }
 
-/// The webhooks that may change a write, in the order in which they are asked.
+/// The mutating webhooks, in the order in which they are called.
 pub fn mutating(view: &View) -> Vec<Webhook> {
     let all = view.list::<MutatingWebhookConfiguration>(None);
     all.flat_map(|(_, of)| of.webhooks.iter().flatten()).cloned().map(Webhook).collect()
 }
 
-/// The webhooks that may refuse a write.
+/// The webhooks that can reject a write.
 pub fn validating(view: &View) -> Vec<Webhook> {
     let all = view.list::<ValidatingWebhookConfiguration>(None);
     all.flat_map(|(_, of)| of.webhooks.iter().flatten()).map(as_mutating).collect()
 }
 
-/// Whether any webhook, or any policy that changes objects, applies to a write.
-pub fn is_heard(write: &Write<'_>) -> bool {
+/// Whether any webhook or mutating policy applies to a write.
+pub fn has_matching_hooks(write: &Write<'_>) -> bool {
     let mut all = mutating(write.view).into_iter().chain(validating(write.view));
     concerns(write.view, write.info)
-        && (mutating::is_heard(write) || all.any(|hook| hook.question(write, "") != Ok(None)))
+        && (mutating::has_matching_hooks(write)
+            || all.any(|hook| hook.question(write, "") != Ok(None)))
 }
 
 /// Converts a validating webhook, which has the fields of a mutating one except
@@ -118,13 +119,13 @@ impl Webhook {
         &self.0.client_config
     }
 
-    /// Seconds in which the webhook must answer.
+    /// The timeout of the webhook, in seconds.
     pub fn timeout_seconds(&self) -> u64 {
         self.0.timeout_seconds.and_then(|s| u64::try_from(s).ok()).unwrap_or(TIMEOUT_SECONDS)
     }
 
-    /// Whether the webhook is asked again after a later webhook has changed the object.
-    pub fn is_asked_again(&self) -> bool {
+    /// Whether the webhook is called again after a later webhook has changed the object.
+    pub fn is_reinvoked(&self) -> bool {
         self.0.reinvocation_policy.as_deref() == Some("IfNeeded")
     }
 
@@ -155,17 +156,17 @@ impl Webhook {
         match meets_conditions(conditions, scene.sight(None)) {
             Ok(true) => Ok(Some(self.review(&scene, group, version, uid))),
             Ok(false) => Ok(None),
-            Err(_) if !self.must_answer() => Ok(None),
+            Err(_) if !self.is_fail_closed() => Ok(None),
             Err(why) => Err(Veto::Unclear(why)),
         }
     }
 
-    fn must_answer(&self) -> bool {
+    fn is_fail_closed(&self) -> bool {
         self.0.failure_policy.as_deref() != Some("Ignore")
     }
 
-    /// The question in a version that the webhook supports, with the object in the version that the
-    /// webhook's rule names.
+    /// The request in a version that the webhook supports, with the object in the version that the
+    /// webhook's rule specifies.
     fn review(&self, scene: &Scene<'_>, group: &str, version: &str, uid: &str) -> Value {
         let info = scene.write.info;
         let api_version = match group {
@@ -203,13 +204,13 @@ impl Webhook {
         })
     }
 
-    /// Decides about the write from an answer, or from the reason why the answer is missing.
+    /// Decides on the write, given the response or the reason why there is none.
     pub fn verdict(&self, uid: &str, answer: Result<Value, String>) -> Result<Consent, Veto> {
         let name = &self.0.name;
         let read = answer.and_then(|answer| self.read(uid, &answer));
         match read {
             Ok(verdict) => verdict,
-            Err(_) if !self.must_answer() => Ok(Consent::default()),
+            Err(_) if !self.is_fail_closed() => Ok(Consent::default()),
             Err(why) => Err(Veto::Unanswered(format!("failed calling webhook {name:?}: {why}"))),
         }
     }
@@ -223,23 +224,23 @@ impl Webhook {
     ) -> Result<Option<Object>, Veto> {
         match patched(write, question, consent) {
             Ok(object) => Ok(object),
-            Err(_) if !self.must_answer() => Ok(None),
+            Err(_) if !self.is_fail_closed() => Ok(None),
             Err(why) => {
                 let name = &self.0.name;
-                let text = format!("the patch of webhook {name:?} cannot be applied: {why}");
+                let text = format!("cannot apply the patch from webhook {name:?}: {why}");
                 Err(Veto::Unanswered(text))
             }
         }
     }
 
-    /// The decision in an answer; an error when the answer is not valid.
+    /// The decision in a response; an error if the response is invalid.
     fn read(&self, uid: &str, answer: &Value) -> Result<Result<Consent, Veto>, String> {
         let response = &answer["response"];
         let Some(allowed) = response["allowed"].as_bool() else {
-            return Err("received invalid webhook response: it has no response.allowed".to_owned());
+            return Err("received invalid webhook response: response.allowed is missing".to_owned());
         };
         if response["uid"].as_str() != Some(uid) {
-            let text = "received invalid webhook response: response.uid is not that of the request";
+            let text = "received invalid webhook response: response.uid does not match the request";
             return Err(text.to_owned());
         }
         if !allowed {
@@ -277,7 +278,7 @@ impl Webhook {
     }
 }
 
-/// The object from the question after the patch; `None` when the patch changes nothing.
+/// The object from the request after the patch; `None` if the patch changes nothing.
 fn patched(
     write: &Write<'_>,
     question: &Value,
@@ -294,9 +295,9 @@ fn patched(
     reread(write, value)
 }
 
-/// The object of a changed value; `None` when it equals that of the write. The object gets defaults
-/// and its stored version. It may still be invalid, because a later webhook may correct it; it is
-/// validated after all webhooks were asked.
+/// Converts a mutated value to an object; `None` if it equals the object of the write. The object
+/// is defaulted and converted to its storage version. It may still be invalid, because a later
+/// webhook may fix it; it is validated after all webhooks have been called.
 pub(crate) fn reread(write: &Write<'_>, value: Value) -> Result<Option<Object>, String> {
     let admitted = write.view.kinds().admit_change(value.clone(), kinds::Strictness::Ignore);
     let object = match admitted {

@@ -47,7 +47,7 @@ pub struct Writer<'a> {
     pub uid: &'a str,
     /// The groups of the user.
     pub groups: &'a [String],
-    /// Further attributes of the user.
+    /// Additional attributes of the user.
     pub extra: &'a BTreeMap<String, Vec<String>>,
 }
 
@@ -186,7 +186,7 @@ impl<'a> Write<'a> {
         }
     }
 
-    /// The groups and versions in which the kind is served, beginning with the version of the
+    /// The groups and versions in which the kind is served, starting with the version of the
     /// request.
     fn shapes(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let Self { info, api_version, .. } = *self;

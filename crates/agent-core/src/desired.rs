@@ -1,4 +1,4 @@
-//! The desired state of a node, put together from the messages of the servers.
+//! The desired state of a node, assembled from the servers' messages.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use model::{
 
 use super::pod::static_pod;
 
-/// Most bytes of pods that an agent reports to a new cluster; the cluster creates the other pods
-/// again. This is half of a frame, so that the statuses fit too: 70 KiB for each of 110 pods.
+/// Maximum bytes of pods that an agent reports to a new cluster; the cluster recreates the other
+/// pods. This is half a frame, so that the statuses fit too: 70 KiB for each of 110 pods.
 const SURVIVOR_BYTES_MAX: usize = 8 << 20;
 
 /// The pods that the node should run, and the objects that they and the network need.
@@ -31,10 +31,10 @@ pub struct DesiredState {
     other: Option<Welcome>,
 }
 
-/// The error for a set that is older than the agent's: the server no longer leads, or belongs to
-/// another cluster.
+/// The error for a set that is older than the agent's: the server is no longer the leader, or
+/// belongs to another cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the server sent generation {sent}, this node has {known} already")]
+#[error("the server sent generation {sent}, but this node already has generation {known}")]
 pub struct StaleGeneration {
     sent: Revision,
     known: Revision,
@@ -56,7 +56,7 @@ impl DesiredState {
         self.other.is_some()
     }
 
-    /// Whether the servers read a message that the first release did not have.
+    /// Whether the servers support a message that was added after the first release.
     pub fn server_supports(&self, message: &str) -> bool {
         let welcome = self.other.as_ref().or(self.welcome.as_ref());
         welcome.is_some_and(|welcome| welcome.messages.iter().any(|known| known == message))
@@ -77,7 +77,8 @@ impl DesiredState {
 
     /// The running pods of the old cluster, for a server of a new cluster, once the state of each
     /// pod is known (`latest`, by uid). `None` before that, and for a server of the same cluster.
-    /// Pods of StatefulSets count also while they start or stop: no second one may begin then.
+    /// StatefulSet pods are also included while they start or stop, because no second instance may
+    /// start during that time.
     pub fn survivors(&self, latest: &BTreeMap<String, ObservedPod>) -> Option<Vec<Survivor>> {
         self.other.as_ref()?;
         let is_single =
@@ -101,7 +102,7 @@ impl DesiredState {
         Some(survivors.collect())
     }
 
-    /// Adds one part of a set; returns whether the set is complete. Refuses an older generation of
+    /// Adds one part of a set; returns whether the set is complete. Rejects an older generation of
     /// the same cluster.
     pub fn apply_update(&mut self, desired: AssignmentUpdate) -> Result<bool, StaleGeneration> {
         if desired.generation < self.generation && self.other.is_none() {
@@ -229,7 +230,7 @@ mod tests {
     }
 
     /// Must not happen: a node stops its pods before the new cluster has sent its first desired
-    /// state, or refuses this state as old.
+    /// state, or rejects that state as stale.
     #[test]
     fn node_switches_cluster_only_after_a_complete_first_update() {
         let mut known = DesiredState::default();
@@ -248,8 +249,8 @@ mod tests {
         assert_eq!((known.cluster(), names(&known)), ("two", vec!["b", "c"]));
         assert_eq!(known.generation, Revision(3));
         known.apply_update(part(2, true, false, &["b"])).unwrap_err();
-        // An older agent stored no name of its cluster: it stays with the cluster that certified
-        // it.
+        // An older agent did not store its cluster's name: it stays with the cluster that issued
+        // its certificate.
         let mut nameless = DesiredState { welcome: Some(welcome("")), ..known };
         assert!(nameless.set_welcome(welcome("three")));
         assert!(!nameless.is_switching_cluster());

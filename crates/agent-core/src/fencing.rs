@@ -1,8 +1,8 @@
-//! The lease under which a node runs pods that may exist only once, and the node's part as a
-//! witness for other nodes (docs/adr/0039-fencing.md).
+//! The lease under which a node runs at-most-once pods, and the node's role as a witness for other
+//! nodes (docs/adr/0039-fencing.md).
 //!
-//! All times are uptimes of the machine, so a clock that is set changes nothing. `agent::fencing`
-//! and the simulator carry the messages; [`Pods`](crate::pod_manager::Pods) stops the pods.
+//! All times are host uptimes, so wall-clock steps have no effect. `agent::fencing` and the
+//! simulator transport the messages; [`Pods`](crate::pod_manager::Pods) stops the pods.
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -12,7 +12,7 @@ use k8s_openapi::api::{
 };
 use model::{
     Clocks, GroupKind, Key, NodeName, Object, Revision, Timestamp,
-    fencing::{FENCE_SECONDS, Roster, Testimony, WITNESS_SILENCE_SECONDS, majority},
+    fencing::{FENCE_SECONDS, Roster, Testimony, WITNESS_NO_CONTACT_SECONDS, majority},
 };
 
 use super::DesiredState;
@@ -23,14 +23,14 @@ mod tests;
 /// The length of a lease. The leader relies on it: a node may only choose a shorter one.
 pub const LEASE: Duration = Duration::from_secs(FENCE_SECONDS.unsigned_abs());
 
-/// The silence that a witness must report.
-const WITNESS_SILENCE: Duration = Duration::from_secs(WITNESS_SILENCE_SECONDS.unsigned_abs());
+/// The time without leader contact that a witness must report.
+const WITNESS_NO_CONTACT: Duration = Duration::from_secs(WITNESS_NO_CONTACT_SECONDS.unsigned_abs());
 
-/// The witnesses are asked when this part of the lease has passed: a quarter. The rest covers the
+/// Witnesses are polled after this fraction of the lease has passed: a quarter. The rest covers the
 /// restart of a witness.
 const FIRST_POLL_DIVISOR: u32 = 4;
 
-/// The part of the lease between two polls that fail: five seconds of a whole one.
+/// The fraction of the lease between two failed polls: five seconds for a full-length lease.
 const NEXT_POLL_DIVISOR: u32 = 24;
 
 /// What an agent knows of its lease, of the leader and of its witnesses.
@@ -38,7 +38,7 @@ const NEXT_POLL_DIVISOR: u32 = 24;
 pub struct Fence {
     node: NodeName,
     length: Duration,
-    /// The start of the lease; `None` when the machine has had none since its start.
+    /// The start of the lease; `None` if the node has had no lease since boot.
     renewal: Option<Duration>,
     /// The last time at which this node may have had a lease from a leader.
     contact: Duration,
@@ -59,7 +59,7 @@ pub struct FenceRecord {
 /// Another member of the roster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Witness {
-    /// The name, for which the witness must show a certificate.
+    /// The name for which the witness must present a certificate.
     pub name: NodeName,
     /// The address of its agent.
     pub address: SocketAddr,
@@ -68,7 +68,7 @@ pub struct Witness {
 /// One attempt to have the lease renewed by witnesses.
 #[derive(Clone, Debug)]
 pub struct Poll {
-    /// The nodes to ask.
+    /// The nodes to query.
     pub witnesses: Vec<Witness>,
     roster: Roster,
     start: Duration,
@@ -79,8 +79,8 @@ pub struct Poll {
 }
 
 impl Fence {
-    /// The fence of an agent that starts, with leases of `length` (at most [`LEASE`]). The agent
-    /// before it may have had a leader until now.
+    /// Creates the fence of a starting agent, with leases of `length` (at most [`LEASE`]). The
+    /// previous agent may have had leader contact until now.
     pub fn new(node: NodeName, length: Duration, record: FenceRecord, uptime: Duration) -> Self {
         let FenceRecord { renewal, roster } = record;
         let length = length.min(LEASE);
@@ -104,13 +104,14 @@ impl Fence {
         Some((start + self.length).plus_seconds(-FENCE_SECONDS))
     }
 
-    /// Notes the cluster of a server. The roster of another cluster ends here: the new cluster
-    /// knows nothing of it.
+    /// Records a server's cluster. Discards the roster of any other cluster, because the new
+    /// cluster does not know it.
     pub fn set_cluster(&mut self, cluster: &str) {
         self.roster.take_if(|roster| roster.cluster != cluster);
     }
 
-    /// Notes the leader's answer to the heartbeat of this time, and the roster that came with it.
+    /// Records the leader's response to the heartbeat sent at this time, and the roster that came
+    /// with it.
     pub fn renew(&mut self, heartbeat: Timestamp, roster: Option<Roster>, clocks: Clocks) {
         self.contact = clocks.uptime;
         self.renewal = self.renewal.max(uptime_at(heartbeat, clocks));
@@ -125,7 +126,7 @@ impl Fence {
         }
     }
 
-    /// The answer to a node whose roster has this serial; `None` from a node without a roster.
+    /// The response to a node whose roster has this serial; `None` if this node has no roster.
     pub fn testify(&self, serial: Revision, uptime: Duration) -> Option<Testimony> {
         let roster = self.roster.as_ref()?;
         let silence = uptime.saturating_sub(self.contact);
@@ -149,8 +150,8 @@ impl Fence {
         is_useful.then(|| self.next_poll.max(renewal + self.length / FIRST_POLL_DIVISOR))
     }
 
-    /// Begins a poll, if one is due.
-    pub fn begin_poll(&mut self, known: &DesiredState, uptime: Duration) -> Option<Poll> {
+    /// Starts a poll if one is due.
+    pub fn start_poll(&mut self, known: &DesiredState, uptime: Duration) -> Option<Poll> {
         self.poll_at(known).filter(|at| *at <= uptime)?;
         self.next_poll = uptime + self.length / NEXT_POLL_DIVISOR;
         let roster = self.roster.clone()?;
@@ -176,8 +177,8 @@ impl Fence {
         if is_won {
             self.renewal = self.renewal.max(Some(poll.start));
         }
-        // After the end of the lease the pods may run elsewhere, which a later roster's majority
-        // need not know.
+        // After the lease expires the pods may run elsewhere, and the majority of a later roster
+        // may not know that.
         if let Some(roster) = poll.later_roster.filter(|_| uptime < poll.lease_end) {
             self.adopt(roster);
         }
@@ -186,13 +187,13 @@ impl Fence {
 }
 
 impl Poll {
-    /// The serial of the roster, for the question.
+    /// The serial of the roster, for the request.
     pub fn serial(&self) -> Revision {
         self.roster.serial
     }
 
-    /// Counts the answer of a witness. It confirms when it has no later roster, has no leader now,
-    /// and has had none since this node's lease ended.
+    /// Counts a witness's response. It is a confirmation if the witness has no later roster, has no
+    /// leader now, and has had none since this node's lease expired.
     pub fn count(&mut self, witness: &NodeName, testimony: Testimony, uptime: Duration) {
         if testimony.cluster != self.roster.cluster || !self.roster.members.contains(witness) {
             return;
@@ -201,19 +202,20 @@ impl Poll {
         if testimony.later_roster.is_some() {
             let both = self.later_roster.take().into_iter().chain(testimony.later_roster);
             self.later_roster = both.max_by_key(|roster| roster.serial);
-        } else if silence >= WITNESS_SILENCE && uptime.saturating_sub(silence) <= self.lease_end {
+        } else if silence >= WITNESS_NO_CONTACT && uptime.saturating_sub(silence) <= self.lease_end
+        {
             self.confirmations.insert(witness.clone());
         }
     }
 
-    /// Whether a majority has confirmed, so that further answers do not matter.
+    /// Whether a majority has confirmed, so that further responses do not matter.
     pub fn is_won(&self) -> bool {
         self.confirmations.len() >= majority(self.roster.members.len())
     }
 }
 
-/// The uptime at a past time of the wall clock; `None` for a time in the future or before the start
-/// of the machine, which is from before a step of the clock.
+/// The uptime at a past wall-clock time; `None` for a time in the future or before boot, which must
+/// predate a clock step.
 pub fn uptime_at(at: Timestamp, clocks: Clocks) -> Option<Duration> {
     clocks.uptime.checked_sub(clocks.now.since(at)).filter(|_| at <= clocks.now)
 }

@@ -1,10 +1,10 @@
 //! The pure half of the agent.
 //!
-//! In: the pods that a node should run ([`Assignment`], made from the objects that a server sent),
+//! In: the pods that a node should run ([`Assignment`], built from the objects that a server sent),
 //! their state on the node ([`PodState`]), and the time. Out: the next step of each pod
-//! ([`next_step`]), its status ([`status()`]), and the text of every file that the agent writes.
-//! [`node_manager`] is the state machine of the agent's main loop. This crate never touches Docker,
-//! a socket, a file or a clock.
+//! ([`next_step`]), its status ([`status()`]), and the contents of every file that the agent
+//! writes. [`node_manager`] is the state machine of the agent's main loop. This crate never touches
+//! Docker, a socket, a file or a clock.
 
 pub mod desired;
 pub mod fencing;

@@ -1,4 +1,4 @@
-//! The types of a node's machine: the pods on it, the containers to create, and errors.
+//! The container runtime's types: the pods on the node, the containers to create, and errors.
 
 use std::{
     collections::BTreeMap,
@@ -10,16 +10,17 @@ use model::Key;
 
 use super::pod::state::{Container, Sandbox};
 
-/// An error of the machine.
+/// An error from the container runtime or the disk.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The daemon did not answer in time, or does not run: the state of the machine is unknown.
-    #[error("the container runtime does not answer: {0}")]
+    /// The daemon did not respond in time, or is not running: the state of the node's containers is
+    /// unknown.
+    #[error("the container runtime is not responding: {0}")]
     Unreachable(String),
     /// The container, the image or the file does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// The daemon or the disk refused the request.
+    /// The daemon or the disk rejected the request.
     #[error("{0}")]
     Refused(String),
 }

@@ -1,4 +1,5 @@
-//! The driver of one pod against a simulated machine: every step is done at once, and recorded.
+//! The driver of one pod against a simulated runtime: every step is performed immediately and
+//! recorded.
 
 mod deadline;
 mod evictions;

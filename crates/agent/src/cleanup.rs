@@ -10,17 +10,17 @@ use crate::{
     storage::{self, claim_directories::VOLUMES},
 };
 
-/// Whether the data of claims are deleted when a node is cleaned.
+/// Whether PVC data is deleted when a node is cleaned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimData {
-    /// The data stay in the agent's directory, where the node's next cluster finds them.
+    /// The data stays in the agent's directory, where the node's next cluster finds it.
     Keep,
-    /// The data are deleted.
+    /// The data is deleted.
     Delete,
 }
 
-/// Removes everything that this agent made on the node: containers, network, rules, routes, files.
-/// Returns an error for each part that is left.
+/// Removes everything that this agent created on the node: containers, network, rules, routes,
+/// files. Returns an error for each part that remains.
 pub async fn clean(options: &Options, data: ClaimData) -> Vec<String> {
     let mut problems = Vec::new();
     let socket = options.docker.display().to_string();
@@ -38,7 +38,7 @@ pub async fn clean(options: &Options, data: ClaimData) -> Vec<String> {
         problems.extend(found);
     }
     if let Err(error) = options.disk().remove_all() {
-        problems.push(format!("files of pods: {error}"));
+        problems.push(format!("pod files: {error}"));
     }
     problems.extend(remove_directory(&options.memory));
     let has_data = !options.claim_count().is_ok_and(|count| count == 0);

@@ -11,7 +11,7 @@ pub(super) fn now() -> Timestamp {
     Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// Both clocks. The uptime goes on while the machine sleeps, as the time of the servers does.
+/// Both clocks. The uptime keeps advancing while the host is suspended, as the servers' time does.
 pub(super) fn both() -> Clocks {
     let uptime = ClockId::CLOCK_BOOTTIME.now().expect("Linux has this clock");
     Clocks { now: now(), uptime: uptime.into() }

@@ -14,7 +14,7 @@ use std::{
 use nix::mount::{MsFlags, mount};
 use tokio::{io::AsyncWriteExt, process::Command, sync::oneshot, time::timeout};
 
-/// Most bytes of a tool's error output that an error carries.
+/// Maximum number of bytes of stderr that an error carries.
 const STDERR_BYTES_MAX: usize = 2_000;
 
 /// The network namespace in which the tools run: the agent's own, or one of several in tests.
@@ -25,10 +25,10 @@ pub struct Netns(Option<PathBuf>);
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
     /// The program is not installed.
-    #[error("{0} is not installed or not in PATH; install it and it will be used")]
+    #[error("{0} is not installed or not in PATH; install it (no restart is needed)")]
     Missing(String),
     /// The tool could not be started, or its pipes failed.
-    #[error("run {program}")]
+    #[error("cannot run {program}")]
     Start {
         /// The program.
         program: String,
@@ -37,7 +37,7 @@ pub enum CommandError {
         cause: io::Error,
     },
     /// The tool was still running at its deadline and was killed.
-    #[error("{program} did not end within {deadline:?} and was killed")]
+    #[error("{program} timed out after {deadline:?} and was killed")]
     TimedOut {
         /// The program.
         program: String,
@@ -49,7 +49,7 @@ pub enum CommandError {
     Failed {
         /// The program.
         program: String,
-        /// The exit status, in words.
+        /// The exit status as text.
         status: String,
         /// The tool's error output.
         stderr: String,
@@ -67,7 +67,7 @@ impl Netns {
         Self(Some(path.into()))
     }
 
-    /// The file of the namespace, also for processes in other namespaces.
+    /// The namespace's file; the path is also valid for processes in other namespaces.
     pub(crate) fn file(&self) -> PathBuf {
         self.0.clone().unwrap_or_else(|| format!("/proc/{}/ns/net", std::process::id()).into())
     }
@@ -128,7 +128,7 @@ fn check(program: &str, output: Output) -> Result<String, CommandError> {
     })
 }
 
-/// As [`blocking`], for work on the namespace's devices in `/sys`, which shows those of the
+/// Like [`blocking`], for work on the namespace's devices in `/sys`, which shows the devices of the
 /// namespace in which it was mounted.
 pub(super) async fn in_sys(
     netns: &Netns,
@@ -149,8 +149,8 @@ pub(super) async fn in_sys(
     blocking(netns, "sysfs", deadline, mounted).await.map_err(io::Error::other)?
 }
 
-/// Runs blocking work on a thread of its own in the namespace, so that `/proc/sys/net` and child
-/// processes belong to the namespace. After the deadline, the thread is left to end by itself.
+/// Runs blocking work on a dedicated thread in the namespace, so that `/proc/sys/net` and child
+/// processes belong to the namespace. After the deadline, the thread is detached.
 pub async fn blocking<T: Send + 'static>(
     netns: &Netns,
     what: &str,
@@ -167,7 +167,7 @@ pub async fn blocking<T: Send + 'static>(
         Ok(work())
     };
     let thread = std::thread::Builder::new().name(what.to_owned());
-    // The receiver is gone when the caller stopped waiting; then the result is dropped.
+    // If the caller stopped waiting, the receiver was dropped, and so is the result.
     thread.spawn(move || drop(done.send(entered()))).map_err(failed)?;
     match timeout(deadline, result).await {
         Ok(Ok(result)) => result.map_err(failed),

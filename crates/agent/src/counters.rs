@@ -9,7 +9,7 @@ use std::{
 };
 
 use agent_core::{
-    network::rules::Refusals,
+    network::rules::RejectCounts,
     pod::probe::{Kind, Outcome},
 };
 
@@ -26,23 +26,23 @@ impl Calls {
         !self.silent.load(Ordering::Relaxed)
     }
 
-    /// The number of requests that were refused or not answered.
+    /// The number of requests that were rejected or not answered.
     pub(crate) fn errors(&self) -> u64 {
         self.errors.load(Ordering::Relaxed)
     }
 
-    /// Records an answer of the engine, which may also be that an object does not exist.
+    /// Records a response from the engine, including "not found".
     pub(crate) fn answered(&self) {
         self.silent.store(false, Ordering::Relaxed);
     }
 
-    /// Records that the engine refused a request.
+    /// Records that the engine rejected a request.
     pub(crate) fn refused(&self) {
         self.answered();
         self.errors.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Records that the engine did not answer in time, or could not be reached.
+    /// Records that the engine did not respond in time, or could not be reached.
     pub(crate) fn unanswered(&self) {
         self.silent.store(true, Ordering::Relaxed);
         self.errors.fetch_add(1, Ordering::Relaxed);
@@ -52,7 +52,8 @@ impl Calls {
 /// The results of probes, by container, purpose and outcome.
 pub type ProbeCounts = BTreeMap<(String, &'static str, &'static str), u64>;
 
-/// Counts of probes since the agent started. The counts of containers that are gone are deleted.
+/// Counts of probes since the agent started. The counts of containers that no longer exist are
+/// deleted.
 #[derive(Debug, Default)]
 pub struct Probes(Mutex<ProbeCounts>);
 
@@ -77,21 +78,21 @@ impl Probes {
     }
 }
 
-/// Loads of rules and the connections that they refuse, counted since the agent started.
+/// Counters for rule loads and for connections that the rules rejected, since the agent started.
 #[derive(Debug, Default)]
 pub struct Loads {
     done: AtomicU64,
     failed: AtomicU64,
-    refusals: Mutex<Refusals>,
+    refusals: Mutex<RejectCounts>,
 }
 
 impl Loads {
-    /// Adds the refused connections of a listing of the node's rules.
-    pub(crate) fn count_refusals(&self, listing: &str) {
+    /// Adds the rejected connections from a listing of the node's rules.
+    pub(crate) fn count_rejections(&self, listing: &str) {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner).add(listing);
     }
 
-    /// The refused packets, by policy.
+    /// The rejected packets, by policy.
     pub(crate) fn refusals(&self) -> BTreeMap<String, u64> {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner).by_policy().clone()
     }

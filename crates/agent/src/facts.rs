@@ -1,4 +1,4 @@
-//! Reads the facts of the machine.
+//! Collects information about the host.
 
 use std::{net::IpAddr, path::Path};
 
@@ -8,10 +8,10 @@ use model::NodeName;
 
 use super::runtime::engine::ImageService;
 
-/// Most images that a node reports, the largest first (50, as in Kubernetes).
+/// Maximum number of images that a node reports, the largest first (50, as in Kubernetes).
 const IMAGES_MAX: usize = 50;
 
-/// Reads the facts of the machine. `root` is on the disk with the files of pods.
+/// Collects information about the host. `root` is on the disk that stores pod files.
 pub fn find(node: NodeName, ip: IpAddr, engine: &str, root: &Path, port: u16) -> MachineFacts {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let memory = memory_bytes(&read("/proc/meminfo"));
@@ -32,7 +32,7 @@ pub fn find(node: NodeName, ip: IpAddr, engine: &str, root: &Path, port: u16) ->
     }
 }
 
-/// The images of the engine, in the form of a Node.
+/// The engine's images, in the format of a Node's status.
 pub async fn images(engine: &impl ImageService) -> Result<Vec<ContainerImage>, Error> {
     let mut images = engine.list_images().await?;
     images.retain(|image| image.names.as_ref().is_some_and(|names| !names.is_empty()));

@@ -1,5 +1,5 @@
-//! Carries the messages of the node's [`Fence`]: leases from the leader, questions to witnesses and
-//! answers to other nodes.
+//! Transports the messages of the node's [`Fence`]: leases from the leader, queries to witnesses
+//! and responses to other nodes.
 
 mod files;
 
@@ -25,7 +25,7 @@ use model::{
     NodeName, Revision, Timestamp,
     fencing::{Lease, LeaseAck, Roster, Testimony},
 };
-use pki::{AskLimits, Identity};
+use pki::{Identity, RequestLimits};
 use rustls::ClientConfig;
 use serde::Deserialize;
 use tokio::{net::TcpStream, sync::watch, time::timeout};
@@ -33,17 +33,20 @@ use tokio::{net::TcpStream, sync::watch, time::timeout};
 use self::files::FenceFiles;
 use super::{clock, options::Options, pod_workers::PodsHandle, runtime::docker::DockerRuntime};
 
-/// The path at which an agent answers as a witness.
+/// The path of an agent's witness endpoint.
 const PATH: &str = "/witness";
 
 /// The limits for one witness. A roster of a thousand nodes with the longest names has 250 KiB.
-const LIMITS: AskLimits =
-    AskLimits { connect: Duration::from_secs(2), answer: Duration::from_secs(3), bytes: 4 << 20 };
+const LIMITS: RequestLimits = RequestLimits {
+    connect: Duration::from_secs(2),
+    answer: Duration::from_secs(3),
+    bytes: 4 << 20,
+};
 
-/// Most witnesses that are asked at the same time.
+/// Maximum number of witnesses that are asked at the same time.
 const QUESTIONS_MAX: usize = 128;
 
-/// The time between two checks whether a poll is due.
+/// How often to check whether a poll is due.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The variable with which tests shorten the lease, in seconds. Any shorter lease is safe.
@@ -63,7 +66,7 @@ struct StoredFence {
 
 #[derive(Deserialize)]
 struct Question {
-    /// The serial of the asking node's roster.
+    /// The serial of the querying node's roster.
     roster: Revision,
 }
 
@@ -74,15 +77,15 @@ enum WitnessError {
     #[error(transparent)]
     Request(#[from] hyper::http::Error),
     #[error(transparent)]
-    Ask(#[from] pki::AskError),
-    #[error("it answers {0}")]
+    ParsedRequest(#[from] pki::HttpRequestError),
+    #[error("the witness responded with {0}")]
     Status(StatusCode),
     #[error(transparent)]
     Answer(#[from] serde_json::Error),
 }
 
 impl Fencing {
-    /// Continues with the lease and the roster of the agent before.
+    /// Resumes with the lease and the roster of the previous agent process.
     pub(super) async fn open(options: &Options, pods: PodsHandle<DockerRuntime>) -> Self {
         let (mut files, clocks) = (FenceFiles::new(&options.dir, &options.memory), clock::both());
         let seconds = std::env::var(LEASE_VARIABLE).ok().and_then(|text| text.parse().ok());
@@ -105,7 +108,7 @@ impl Fencing {
         result
     }
 
-    /// Tells the driver of pods when the lease began.
+    /// Sends the lease's start time to the pod worker loop.
     async fn pass_lease(&self) {
         let at = self.lock().fence.heard_at(clock::both());
         if let Some(at) = at
@@ -115,29 +118,29 @@ impl Fencing {
         }
     }
 
-    /// Notes the cluster of the connected server.
+    /// Records the cluster of the connected server.
     pub(super) fn set_cluster(&self, cluster: &str) {
         self.change(|fence| fence.set_cluster(cluster));
     }
 
-    /// Notes the leader's answer to a heartbeat.
+    /// Records the leader's response to a heartbeat.
     pub(super) async fn renew(&self, heartbeat: Timestamp, roster: Option<Roster>) {
         self.change(|fence| fence.renew(heartbeat, roster, clock::both()));
         self.pass_lease().await;
     }
 
-    /// Notes a lease, and returns its acknowledgement.
+    /// Records a lease and returns its acknowledgment.
     pub(super) async fn accept(&self, lease: Lease) -> LeaseAck {
         self.renew(lease.heartbeat, lease.roster).await;
         LeaseAck { token: lease.token, roster: self.lock().files.stored_roster() }
     }
 
-    /// The route at which other nodes ask this one.
+    /// The route at which other nodes query this one.
     pub(super) fn router(&self) -> Router {
         Router::new().route(PATH, get(testify)).with_state(self.clone())
     }
 
-    /// Asks the witnesses whenever the lease needs it. Never returns.
+    /// Queries the witnesses whenever the lease requires it. Never returns.
     pub(super) async fn poll_witnesses(
         self,
         known: watch::Receiver<DesiredState>,
@@ -149,7 +152,7 @@ impl Fencing {
             tokio::time::sleep(CHECK_EVERY).await;
             let (before, poll) = {
                 let fence = &mut self.lock().fence;
-                (fence.renewal(), fence.begin_poll(&known.borrow(), clock::both().uptime))
+                (fence.renewal(), fence.start_poll(&known.borrow(), clock::both().uptime))
             };
             let Some(mut poll) = poll else { continue };
             let tls = tls.borrow().clone();
@@ -175,7 +178,7 @@ fn log_result(is_renewed: bool) {
     }
 }
 
-/// Asks the witnesses until a majority has confirmed or all have answered.
+/// Queries the witnesses until a majority has confirmed or all have responded.
 async fn collect(poll: &mut Poll, tls: &Arc<ClientConfig>) {
     let serial = poll.serial();
     let mut answers = stream::iter(std::mem::take(&mut poll.witnesses))
@@ -198,7 +201,7 @@ fn count(poll: &mut Poll, witness: &NodeName, answer: Result<Testimony, WitnessE
     }
 }
 
-/// Asks one witness, which must show a certificate for its name.
+/// Queries one witness, which must present a certificate for its name.
 async fn query_witness(
     tls: Arc<ClientConfig>,
     witness: &Witness,
@@ -208,7 +211,7 @@ async fn query_witness(
     let connecting = timeout(LIMITS.connect, TcpStream::connect(witness.address));
     let stream = connecting.await.map_err(io::Error::from)??;
     let request = Request::get(format!("{PATH}?roster={}", serial.0)).header(HOST, name);
-    let answer = pki::ask_over(tls, name, stream, request.body(Bytes::new())?, LIMITS).await?;
+    let answer = pki::request_over(tls, name, stream, request.body(Bytes::new())?, LIMITS).await?;
     if !answer.status.is_success() {
         return Err(WitnessError::Status(answer.status));
     }
@@ -221,7 +224,7 @@ async fn testify(
     Query(question): Query<Question>,
 ) -> Result<Json<Testimony>, (StatusCode, &'static str)> {
     if !peer.is_some_and(|peer| peer.groups.iter().any(|group| group == "system:nodes")) {
-        return Err((StatusCode::FORBIDDEN, "only nodes of the cluster ask a witness"));
+        return Err((StatusCode::FORBIDDEN, "only cluster nodes are allowed to query a witness"));
     }
     let testimony = fencing.lock().fence.testify(question.roster, clock::both().uptime);
     testimony.map(Json).ok_or((StatusCode::CONFLICT, "this node has no roster"))

@@ -5,8 +5,8 @@ use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 /// The unit in which `stat` counts blocks, independent of the file system's block size.
 const BLOCK_BYTES: u64 = 512;
 
-/// The bytes that a directory takes on its disk, as `du` counts them. Files that are deleted in the
-/// meantime do not count.
+/// The disk usage of a directory in bytes, as `du` counts it. Files that are deleted in the
+/// meantime are skipped.
 pub(crate) fn directory_bytes(directory: &Path) -> io::Result<u64> {
     let (mut bytes, mut waiting) = (0, vec![directory.to_owned()]);
     let mut linked = std::collections::BTreeSet::new();

@@ -14,13 +14,13 @@ pub struct Health {
     pub session: bool,
     /// The newest generation that the agent has received.
     pub generation: Revision,
-    /// The generation from which the node's rules, routes and names are made.
+    /// The generation from which the node's rules, routes and DNS records were built.
     pub programmed: Revision,
     /// The number of pods in each phase.
     pub pods: BTreeMap<String, u64>,
     /// The running containers.
     pub running: Vec<Running>,
-    /// The paths of the pods' packets to the other nodes.
+    /// The paths that pod traffic takes to the other nodes.
     pub reach: Reach,
 }
 

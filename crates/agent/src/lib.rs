@@ -1,4 +1,4 @@
-//! The part of the agent that acts on the machine.
+//! The part of the agent that acts on the host.
 //!
 //! In: the desired state of this node. Out: reports of the node's state. This crate performs the
 //! effects of the state machines in `agent_core` on Docker, the disk and the network, and leaves

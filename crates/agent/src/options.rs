@@ -36,15 +36,16 @@ pub struct Options {
     pub bridge: String,
     /// Domain of service names.
     pub cluster_domain: String,
-    /// Resolvers for names outside the cluster; without general ones, the machine's resolvers.
+    /// Resolvers for names outside the cluster; without general-purpose ones, the host's resolvers
+    /// are used.
     pub resolvers: Resolvers,
-    /// Whether packets of pods take the tunnel to other nodes.
+    /// Whether pod traffic to other nodes uses the tunnel.
     pub tunnel: Tunnel,
-    /// Where the rules for Services are.
+    /// The backend for Service rules.
     pub proxy: rules::ProxyMode,
-    /// Whether the node sends and accepts encrypted packets of pods alone.
+    /// Whether the node sends and accepts only encrypted pod traffic.
     pub encryption: bool,
-    /// Address and port at which the agent answers requests, such as for logs and metrics.
+    /// Address and port on which the agent serves requests, such as for logs and metrics.
     pub listen: SocketAddr,
     /// Labels of the node, in addition to the labels that every node has.
     pub labels: BTreeMap<String, String>,
@@ -52,7 +53,7 @@ pub struct Options {
     pub static_pods: Option<PathBuf>,
     /// The rules for evictions and for the removal of images.
     pub upkeep: eviction_manager::Rules,
-    /// The addresses for requests to Ingresses; `None` switches the proxy for Ingresses off.
+    /// The listen addresses for Ingresses; `None` disables the Ingress proxy.
     pub ingress: Option<ingress::Addresses>,
     /// How that proxy treats its clients.
     pub ingress_options: ingress::Options,
@@ -61,20 +62,20 @@ pub struct Options {
 impl Options {
     /// The files of pods.
     pub(crate) fn disk(&self) -> Disk {
-        // Beside `memory`, which `agent stop --clean` of every release removes recursively. No name
-        // of a node has an underscore.
+        // Next to `memory`, which `agent stop --clean` of every release removes recursively. Node
+        // names never contain an underscore.
         let mut sub_paths = self.memory.clone().into_os_string();
         sub_paths.push("_subpaths");
         Disk::new(self.dir.join("pods"), self.memory.join("pods"), self.claims())
             .with_sub_paths_in(sub_paths.into())
     }
 
-    /// The directories with the data of claims.
+    /// The directories with PVC data.
     pub fn claims(&self) -> ClaimDirectories {
         ClaimDirectories::new(self.dir.join(VOLUMES))
     }
 
-    /// The number of directories with data of claims, those in the trash included.
+    /// The number of directories with PVC data, those in the trash included.
     pub fn claim_count(&self) -> std::io::Result<usize> {
         let claims = self.claims();
         Ok(claims.list()?.len() + claims.list_trash(self.upkeep.trash)?.len())

@@ -1,7 +1,7 @@
-//! Certificates of pods: asks a signer for one by a PodCertificateRequest, and waits for its
-//! answer.
+//! Pod certificates: requests one from a signer with a PodCertificateRequest, and waits for the
+//! response.
 //!
-//! The private key is made on the node and never leaves it.
+//! The private key is generated on the node and never leaves it.
 
 use std::{
     collections::BTreeMap,
@@ -37,16 +37,17 @@ use tokio::time::{Instant, sleep};
 
 use super::session::servers::Servers;
 
-/// How long one attempt waits for the signer; then the pod's events say what the pod waits for.
+/// How long one attempt waits for the signer; the pod's events then report what the pod is waiting
+/// for.
 const WAIT: Duration = Duration::from_secs(20);
 
-/// The time between two looks at the request.
+/// The interval at which the request is polled.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// The age at which a request without an answer is given up. The servers delete it then.
+/// The age at which a pending request is abandoned. The servers delete it then.
 const AGE_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// The requests without an answer, by the pod's uid and its need.
+/// The pending requests, by pod uid and required credential.
 #[derive(Clone, Default)]
 pub(super) struct CertificateRequests(Arc<Mutex<RequestsByNeed>>);
 
@@ -88,7 +89,8 @@ impl CertificateRequests {
             }
             if Instant::now() >= until {
                 let name = found.metadata.name.unwrap_or_default();
-                let why = format!("its signer has not answered PodCertificateRequest {name:?} yet");
+                let why =
+                    format!("waiting for the signer to respond to PodCertificateRequest {name:?}");
                 self.lock().insert(slot, request);
                 return Err(Error::Refused(why));
             }
@@ -117,7 +119,8 @@ async fn create_request(
     let kind = key_type.clone();
     let made = tokio::task::spawn_blocking(move || key_and_proof(&kind)).await;
     let made = made.map_err(|e| Error::Refused(e.to_string()))?;
-    let (key, proof) = made.map_err(|e| Error::Refused(format!("make a key {key_type}: {e}")))?;
+    let (key, proof) =
+        made.map_err(|e| Error::Refused(format!("cannot generate a key of type {key_type}: {e}")))?;
     let pod = want.object.as_ref().and_then(|object| object.view::<Pod>());
     let node = pod.and_then(|pod| pod.spec.as_ref()?.node_name.clone()).unwrap_or_default();
     let (namespace, account) = (&want.key.namespace, &want.account);
@@ -148,10 +151,10 @@ async fn create_request(
 }
 
 fn read<T: DeserializeOwned>(answer: &Value) -> Result<T, Error> {
-    model::read(answer).map_err(|e| Error::Refused(format!("an unexpected answer: {e}")))
+    model::read(answer).map_err(|e| Error::Refused(format!("unexpected response: {e}")))
 }
 
-/// The certificate, or the reason why there is none; `None` while the signer has not answered.
+/// The certificate, or the reason why there is none; `None` while the signer has not responded.
 fn answer(status: &PodCertificateRequestStatus, key: &str) -> Option<Result<Credential, String>> {
     let conditions = status.conditions.iter().flatten().filter(|c| c.status == "True");
     let (condition, is_issued) = conditions.into_iter().find_map(|c| match c.type_.as_str() {
@@ -161,10 +164,11 @@ fn answer(status: &PodCertificateRequestStatus, key: &str) -> Option<Result<Cred
     })?;
     if !is_issued {
         let (type_, reason, text) = (&condition.type_, &condition.reason, &condition.message);
-        return Some(Err(format!("the signer says {type_}: {reason}: {text}")));
+        return Some(Err(format!("the signer reported {type_}: {reason}: {text}")));
     }
     let chain = status.certificate_chain.as_deref().unwrap_or_default();
-    let chain = clean(chain).map_err(|e| format!("the signer sent no valid certificate: {e}"));
+    let chain =
+        clean(chain).map_err(|e| format!("the signer returned an invalid certificate: {e}"));
     let time = |time: &Option<_>| time.as_ref().map(Timestamp::from);
     let (expires, renew_at) = (time(&status.not_after), time(&status.begin_refresh_at));
     Some(chain.map(|chain| Credential {
@@ -193,7 +197,7 @@ fn key_and_proof(kind: &str) -> Result<(String, Vec<u8>), ErrorStack> {
         "ECDSAP384" => (of_curve(Nid::SECP384R1)?, MessageDigest::sha384()),
         "ECDSAP521" => (of_curve(Nid::SECP521R1)?, MessageDigest::sha512()),
         "ED25519" => (PKey::generate_ed25519()?, MessageDigest::null()),
-        // The API accepts no other kind than these and this one.
+        // The API accepts only the key types above and this one.
         _ => (of_curve(Nid::X9_62_PRIME256V1)?, MessageDigest::sha256()),
     };
     let mut request = X509Req::builder()?;
@@ -233,7 +237,7 @@ mod tests {
         };
         assert_eq!(answer(&status(json!({})), "key"), None);
         let denied = answer(&status(json!({ "conditions": condition("Denied") })), "key");
-        assert_eq!(denied, Some(Err("the signer says Denied: R: m".to_owned())));
+        assert_eq!(denied, Some(Err("the signer reported Denied: R: m".to_owned())));
         let one = certificate();
         let chain = format!("# a note\n{one}\n# another\n{one}");
         let issued = answer(
@@ -246,7 +250,7 @@ mod tests {
         assert_eq!((issued.expires, issued.renew_at), (Timestamp(9000), Some(Timestamp(5000))));
     }
 
-    /// A certificate that its own key signed.
+    /// A self-signed certificate.
     fn certificate() -> String {
         let key = PKey::generate_ed25519().unwrap();
         let mut certificate = X509::builder().unwrap();

@@ -1,4 +1,4 @@
-//! The driver of pods: the loop that carries out the decisions of [`Pods`].
+//! The pod worker loop, which executes the decisions of [`Pods`].
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -32,16 +32,15 @@ use super::{
     },
 };
 
-/// Requests that may wait for the loop, which takes requests at once.
+/// Capacity of the request queue; the loop consumes requests immediately.
 const REQUESTS: usize = 16;
-/// Observations that may wait for their reader. Beyond that, only the newest status of each pod is
-/// kept.
+/// Capacity of the observation queue. Beyond that, only the newest status of each pod is kept.
 const OBSERVATIONS: usize = 64;
-/// Most events that are kept for a slow reader. Beyond that, the oldest events are dropped, because
-/// events may be lost in Kubernetes too.
+/// Maximum number of events that are kept for a slow reader. Beyond that, the oldest events are
+/// dropped, because events may be lost in Kubernetes too.
 const EVENTS_KEPT: usize = 1024;
-/// Longest time for a post-start hook. Kubernetes sets no limit, but a hook without a limit could
-/// delay its pod for ever.
+/// Maximum time for a post-start hook. Kubernetes sets no limit, but a hook without a limit could
+/// delay its pod forever.
 const POST_START: Duration = Duration::from_secs(300);
 
 /// A report about this node's pods.
@@ -71,7 +70,7 @@ pub struct PodsHandle<E> {
 
 /// The loop has ended.
 #[derive(Debug, thiserror::Error)]
-#[error("the driver of pods has ended")]
+#[error("the pod worker loop has stopped")]
 pub struct DriverEnd;
 
 impl<E: ContainerEngine> PodsHandle<E> {
@@ -81,7 +80,7 @@ impl<E: ContainerEngine> PodsHandle<E> {
         self.send(Request::Event(Box::new(Event::Desired(objects)))).await
     }
 
-    /// Tells the loop that the node's lease was renewed at this time.
+    /// Notifies the loop that the node's lease was renewed at this time.
     pub async fn heard(&self, at: Timestamp) -> Result<(), DriverEnd> {
         self.send(Request::Event(Box::new(Event::Heard(at)))).await
     }
@@ -91,18 +90,18 @@ impl<E: ContainerEngine> PodsHandle<E> {
         self.send(Request::Event(Box::new(Event::Settings(Box::new(settings))))).await
     }
 
-    /// Ends a pod that has to leave the node.
+    /// Evicts a pod from the node.
     pub async fn evict(&self, uid: String, eviction: Eviction) -> Result<(), DriverEnd> {
         self.send(Request::Event(Box::new(Event::Evict { uid, eviction }))).await
     }
 
-    /// Tells the loop whether the node's disk is nearly full.
+    /// Notifies the loop whether the node's disk is nearly full.
     pub async fn disk_is_full(&self, is_full: bool) -> Result<(), DriverEnd> {
         self.send(Request::Event(Box::new(Event::DiskIsFull(is_full)))).await
     }
 
     /// The log of a container (of the pod's first container when none is named), or the reason why
-    /// there is no log, in Kubernetes' words.
+    /// there is no log, in Kubernetes' wording.
     pub async fn logs(
         &self,
         namespace: &str,
@@ -116,7 +115,7 @@ impl<E: ContainerEngine> PodsHandle<E> {
         Ok(self.runtime.engine().logs(&location.id, options))
     }
 
-    /// Finds a container or the sandbox of a pod on the machine.
+    /// Finds a container or the sandbox of a pod on the host.
     pub async fn find(
         &self,
         namespace: &str,
@@ -185,7 +184,7 @@ struct Driver<E> {
     watch: Option<BoxStream<'static, String>>,
 }
 
-/// The result of a task; a new connection to the machine comes with its watch.
+/// The result of a task; a new connection to the engine comes with its watch.
 struct TaskResult {
     event: Event,
     watch: Option<BoxStream<'static, String>>,
@@ -208,7 +207,7 @@ impl<E: ContainerEngine> Driver<E> {
                 Woken::Event(event) => event,
                 Woken::Request(Request::Event(event)) => *event,
                 Woken::Request(Request::Find { pod, wanted, answer }) => {
-                    // The caller may be gone, and then needs no answer.
+                    // The caller may be gone, and then needs no response.
                     let _gone = answer.send(self.pods.find(&pod.0, &pod.1, &wanted));
                     continue;
                 }
@@ -244,7 +243,8 @@ impl<E: ContainerEngine> Driver<E> {
         tokio::select! {
             biased;
             permit = self.outbox.reserve(), if waiting => {
-                // The reader is gone: the pods continue to run, and their reports are dropped.
+                // The reader no longer exists: the pods continue to run, and their reports are
+                // dropped.
                 let Ok(permit) = permit else {
                     self.statuses.clear();
                     self.events.clear();
@@ -263,7 +263,7 @@ impl<E: ContainerEngine> Driver<E> {
                     }
                     Woken::Event(done.event)
                 }
-                // After the panic of a task, its pod would stay busy for ever, so the loop panics
+                // After the panic of a task, its pod would stay busy forever, so the loop panics
                 // too.
                 Err(e) => std::panic::resume_unwind(e.into_panic()),
             },
@@ -322,7 +322,7 @@ async fn perform<E: ContainerEngine>(runtime: PodRuntime<E>, effect: Effect) -> 
     match effect {
         Effect::Connect { sequence, after } => {
             tokio::time::sleep(after).await;
-            // The watch begins before the list, so one of the two sees every change.
+            // The watch starts before the list, so one of the two sees every change.
             let (watch, result) = match runtime.engine().watch().await {
                 Ok(watch) => (Some(watch), runtime.list(None).await),
                 Err(e) => (None, Err(e)),
@@ -437,7 +437,7 @@ async fn do_step<E: ContainerEngine>(
             let start = runtime.start_sandbox(want, id);
             let (started, created) = tokio::join!(start, runtime.create_container(want, make));
             if let Err(error) = created {
-                // The container is created again in a step of its own, which reports the error.
+                // The container is created again in its own step, which reports the error.
                 tracing::debug!(event = "container not created early", pod = %want.key, %error);
             }
             return started;
@@ -463,7 +463,7 @@ mod tests {
 
     use super::*;
 
-    /// The revert of a commit says why its pods ended, so the leader must have the reason first.
+    /// A revert commit states why its pods terminated, so the leader must receive the reason first.
     #[test]
     fn events_are_reported_before_pod_status() {
         let key = model::Key::of::<Pod>("shop", "web-1");

@@ -1,7 +1,7 @@
-//! Looks at a machine before it becomes a node. Changes nothing on it.
+//! Inspects a host before it becomes a node, without changing it.
 //!
-//! In: the settings of the agent. Out: the facts that `agent_core::node_status::preflight` judges.
-//! Called when an agent starts, and by `mainstay agent join --check`.
+//! In: the settings of the agent. Out: the facts that `agent_core::node_status::preflight`
+//! evaluates. Called when an agent starts, and by `mainstay agent join --check`.
 
 use std::{
     io::ErrorKind,
@@ -22,7 +22,7 @@ use super::{
     runtime::docker,
 };
 
-/// Longest time for an answer of Docker, of a server or of a tool.
+/// Maximum time for a response from Docker, a server or a tool.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// The programs that the agent runs, and the Debian package of each.
@@ -33,7 +33,7 @@ const PROGRAMS: [(&str, &str); 4] = [
     ("conntrack", "conntrack"),
 ];
 
-/// Rules of each kind that the mode nftables needs: a kernel may have some of them only.
+/// One rule of each kind that nftables mode needs: a kernel may support only some of them.
 const NFT_TRIAL: &str = "\
 add table ip try
 add chain ip try translate { type nat hook prerouting priority -101; }
@@ -45,27 +45,27 @@ add chain ip try filter { type filter hook input priority -1; }
 add rule ip try filter ct state new reject
 ";
 
-/// The settings of an agent that concern the machine.
+/// The settings of an agent that concern the host.
 #[derive(Clone, Debug)]
 pub struct Plans<'a> {
-    /// The folder of the agent.
+    /// The directory of the agent.
     pub folder: &'a Path,
     /// Docker's socket.
     pub docker: &'a Path,
     /// The address of the node.
     pub address: Option<IpAddr>,
-    /// The addresses at which the agent will listen, each with its setting; none when it listens
-    /// already.
+    /// The addresses on which the agent will listen, each with its setting; empty if it is already
+    /// listening.
     pub listens: Vec<(SocketAddr, &'static str)>,
     /// Whether the node must encrypt pods' packets.
     pub encrypts: bool,
-    /// The server that the machine must reach, `host:port`.
+    /// The server that the host must reach, `host:port`.
     pub server: Option<&'a str>,
-    /// Where the rules for Services will be.
+    /// The backend for Service rules.
     pub proxy: ProxyMode,
 }
 
-/// Looks at the machine.
+/// Inspects the host.
 pub async fn look(plans: &Plans<'_>) -> Machine {
     let has_nft = plans.proxy == ProxyMode::Nftables;
     let programs = PROGRAMS.into_iter().chain(has_nft.then_some(("nft", "nftables")));
@@ -85,14 +85,14 @@ pub async fn look(plans: &Plans<'_>) -> Machine {
         engine: docker::inspect_daemon(plans.docker, DEADLINE).await,
         folder: plans.folder.display().to_string(),
         lacks_nf_tables: match has_nft && missing.iter().all(|(program, _)| *program != "nft") {
-            true => refuses_nft().await,
+            true => probe_nft_error().await,
             false => None,
         },
         missing,
-        has_vxlan: can_make("vxlan id 1 dstport 4789").await,
+        has_vxlan: can_create_link("vxlan id 1 dstport 4789").await,
         lacks_encryption: plans.encrypts
             && !Path::new("/dev/net/tun").exists()
-            && !can_make("wireguard").await,
+            && !can_create_link("wireguard").await,
         address: plans.address,
         taken,
         silent_server: match plans.server {
@@ -111,16 +111,15 @@ fn is_taken<T>(bound: std::io::Result<T>) -> bool {
     bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
-/// Whether the kernel can make devices of a type: tried in a network namespace that ends with the
-/// command.
-async fn can_make(kind: &str) -> bool {
+/// Whether the kernel can create devices of a type; tested in a temporary network namespace.
+async fn can_create_link(kind: &str) -> bool {
     let args = ["--net", "ip", "link", "add", "try0", "type"];
     let args: Vec<&str> = args.into_iter().chain(kind.split(' ')).collect();
     run(&Netns::own(), "unshare", &args, "", DEADLINE).await.is_ok()
 }
 
-/// What the kernel says against the rules of the mode nftables, tried like a tunnel.
-async fn refuses_nft() -> Option<String> {
+/// The kernel's error for the rules of nftables mode, if any; tested like the tunnel.
+async fn probe_nft_error() -> Option<String> {
     let args = ["--net", "nft", "-f", "-"];
     let tried = run(&Netns::own(), "unshare", &args, NFT_TRIAL, DEADLINE).await;
     tried.err().map(|cause| cause.to_string().lines().next().unwrap_or_default().to_owned())
@@ -129,6 +128,6 @@ async fn refuses_nft() -> Option<String> {
 async fn reach(server: &str) -> Result<(), String> {
     match timeout(DEADLINE, TcpStream::connect(server)).await {
         Ok(connected) => connected.map(drop).map_err(|e| e.to_string()),
-        Err(_) => Err(format!("no answer within {} seconds", DEADLINE.as_secs())),
+        Err(_) => Err(format!("no response within {} seconds", DEADLINE.as_secs())),
     }
 }

@@ -46,7 +46,7 @@ use crate::{
 /// The time between two attempts to reach Docker when the agent starts.
 const DOCKER_RETRY: Duration = Duration::from_secs(1);
 
-/// Longest time until the agent sees the end of a killed pod.
+/// Maximum time until the agent sees the end of a killed pod.
 const KILL_TIME: Duration = Duration::from_secs(5);
 
 /// The time for sending the last reports of ended pods to a server.
@@ -70,7 +70,7 @@ pub enum StartError {
         #[source]
         cause: std::io::Error,
     },
-    /// A directory cannot be made.
+    /// A directory cannot be created.
     #[error("{path}")]
     Directory {
         /// The directory.
@@ -84,12 +84,12 @@ pub enum StartError {
     Stopped(String),
 }
 
-/// A running agent. When it is dropped, the node's containers, rules and names stay.
+/// A running agent. When it is dropped, the node's containers, rules and DNS configuration stay.
 pub struct Agent {
     stop: CancellationToken,
     tasks: supervisor::CriticalTasks,
     pods: PodsHandle<DockerRuntime>,
-    /// Whether the machine shuts down.
+    /// Whether the host is shutting down.
     shutting_down: watch::Sender<bool>,
     vitals: Vitals,
     keys: KeyFiles,
@@ -104,7 +104,7 @@ pub struct Agent {
 impl Agent {
     /// Starts the agent of a node whose keys (`node.crt`, `node.key`, `ca.crt`) are in `dir`/pki.
     /// Waits for Docker. `pages` creates the metrics pages that the agent serves at its port to
-    /// readers with the right to read them.
+    /// readers with permission to read them.
     ///
     /// The future is boxed so that it is compiled once, in this crate, and not by each caller.
     #[inline(never)]
@@ -246,13 +246,14 @@ impl Agent {
         })
     }
 
-    /// The certificates of the CAs that the cluster's machines must accept, PEM; the first one
-    /// signs. Empty before a server of this release has sent them.
+    /// The certificates of the CAs that the cluster's hosts must accept, PEM; the first one signs.
+    /// Empty before a server of this release has sent them.
     pub fn roots(&self) -> watch::Receiver<String> {
         self.roots.clone()
     }
 
-    /// The addresses of the servers: those of the options, and those that the cluster named last.
+    /// The addresses of the servers: those from the options, and those that the cluster last
+    /// reported.
     pub fn servers(&self) -> Vec<String> {
         self.servers.borrow().clone()
     }
@@ -285,8 +286,8 @@ impl Agent {
         self.vitals.clone()
     }
 
-    /// Ends the node's pods, one priority group after the other, because the machine shuts down.
-    /// Waits for each group no longer than its time allows.
+    /// Terminates the node's pods for a host shutdown, one priority group after the other. Waits
+    /// for each group at most its grace period.
     pub async fn end_pods(&self, groups: &[PriorityGroup]) {
         let Ok(described) = self.pods.described().await else { return };
         let pods: Vec<Pod> = described.iter().filter_map(|pod| model::read(pod).ok()).collect();
@@ -309,8 +310,8 @@ impl Agent {
         tokio::time::sleep(LAST_REPORTS).await;
     }
 
-    /// Stops the agent's loops. Another node answers the names of pods from then on; everything
-    /// else on the node stays as it is.
+    /// Stops the agent's loops. Another node serves DNS for the pods from then on; everything else
+    /// on the node is left unchanged.
     pub async fn stop(mut self) {
         self.stop.cancel();
         self.tasks.join_all().await;

@@ -54,7 +54,7 @@ fn read(directory: &Path, node: &NodeName) -> (Vec<Object>, Vec<String>) {
                 let key = pod.key().clone();
                 if pods.insert(key.clone(), pod).is_some() {
                     let path = path.display();
-                    problems.push(format!("{path}: another file has the pod {key}, too"));
+                    problems.push(format!("{path}: another file also defines {key}"));
                 }
             }
             Err(why) => problems.push(format!("{}: {why}", path.display())),

@@ -1,8 +1,8 @@
-//! The memory allocator of the program and of its benchmarks: jemalloc, with the settings in
+//! The memory allocator for the binary and its benchmarks: jemalloc, with the settings in
 //! `settings.c`.
 //!
-//! In: nothing. Out: [`Jemalloc`], which a program names as its global allocator. The settings are
-//! linked into every program that does so, wherever it is built. Never here: memory that a crate
-//! manages itself.
+//! Exports [`Jemalloc`], which a binary declares as its global allocator. The settings are linked
+//! into every such binary, wherever it is built. Memory that a crate manages itself is out of
+//! scope.
 
 pub use tikv_jemallocator::Jemalloc;

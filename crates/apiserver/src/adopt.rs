@@ -1,9 +1,9 @@
-//! `mainstay adopt`: writes a live object, or the changes that were made to it without a commit,
-//! into Git, in the name of the user who sends the request.
+//! `mainstay adopt`: commits a live object, or its uncommitted changes, to Git on behalf of the
+//! requesting user.
 //!
-//! An object that Git does not know gets a file of its own; a change of an object that Git knows is
-//! written into the object's file. Both become a commit like every other write, and the server
-//! checks that the commit yields exactly the live object.
+//! An object that is not in Git gets its own file; changes to an object in Git are written to its
+//! existing file. Both become a commit like any other write, and the server verifies that the
+//! commit produces exactly the live object.
 
 use axum::{
     Json, Router,
@@ -30,12 +30,12 @@ const ADDRESSES: [&str; 3] = ["clusterIP", "clusterIPs", "healthCheckNodePort"];
 pub struct AdoptReport {
     /// `Deployment shop/web`
     pub object: String,
-    /// The file that holds the object.
+    /// The file that contains the object.
     pub file: String,
-    /// The full id of the commit; absent for a dry run.
+    /// The full commit ID. Omitted for a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// What a dry run would change, as `git diff` shows it.
+    /// The changes a dry run would make, in `git diff` format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patch: Option<String>,
 }
@@ -44,10 +44,10 @@ pub(super) fn routes() -> Router<Api> {
     Router::new().route("/mainstay/v1/adopt", post(adopt))
 }
 
-/// The object to adopt, by a name that people use: `deployment/web`.
+/// The object to adopt, as users write it: `deployment/web`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Ask {
+struct ParsedRequest {
     object: String,
     #[serde(default = "default_namespace")]
     namespace: String,
@@ -58,7 +58,7 @@ struct Ask {
 async fn adopt(
     State(api): State<Api>,
     Extension(peer): Extension<Peer>,
-    Query(ask): Query<Ask>,
+    Query(ask): Query<ParsedRequest>,
 ) -> Result<Json<AdoptReport>, Failure> {
     let view = api.view();
     let object = find(&view, &ask.object, &ask.namespace)?;
@@ -86,23 +86,29 @@ async fn adopt(
     Ok(Json(AdoptReport { object, file, commit: Some(commit.to_string()), patch: None }))
 }
 
-/// The reason why an object cannot be adopted, with the way around it.
+/// Why an object cannot be adopted, and what to do instead.
 fn obstacle(view: &View, object: &Object) -> Option<String> {
     let key = object.key();
     let origin = view.origin(key);
     if let Some(origin) = origin.filter(|origin| origin.source != MAIN_SOURCE) {
-        return Some(format!("the source {} holds it, at {}", origin.source, origin.location()));
+        return Some(format!(
+            "it is managed by source {}, at {}",
+            origin.source,
+            origin.location()
+        ));
     }
     if object.is_terminating() {
         return Some("it is being deleted".to_owned());
     }
     if object.annotation(Seal::NAME).is_some() {
-        return Some("it is sealed in Git, and only who can open its file changes it".to_owned());
+        return Some(
+            "it is sealed in Git; only someone who can decrypt its file can change it".to_owned(),
+        );
     }
     if key.is::<Secret>() {
         return Some(format!(
-            "everybody who reads the repository would read it; save it with `kubectl get secret {} \
-             -n {} -o yaml`, seal that with `mainstay seal`, and commit it",
+            "anyone with read access to the repository could read it; export it with `kubectl get secret {} -n {} \
+             -o yaml`, encrypt it with `mainstay seal`, and commit it",
             key.name, key.namespace
         ));
     }
@@ -118,7 +124,7 @@ fn obstacle(view: &View, object: &Object) -> Option<String> {
     }
     if info.inert {
         return Some(format!(
-            "Git may not hold a {} yet: nothing in the cluster acts on it",
+            "kind {} is not supported in Git yet: it has no effect in the cluster",
             info.kind
         ));
     }
@@ -127,13 +133,13 @@ fn obstacle(view: &View, object: &Object) -> Option<String> {
     }
     let csi = object.view::<PersistentVolume>().and_then(|one| one.spec.as_ref()?.csi.as_ref());
     if csi.is_some_and(|csi| csi.driver == LOCAL_DRIVER) {
-        let text = "the cluster made it for a claim, and a new cluster finds its data by the \
-                    claim's name: adopt the claim, and set a reclaim policy in a StorageClass";
+        let text = "it was provisioned for a PVC, and a new cluster finds its data by the PVC name; adopt the PVC \
+             instead, and set a reclaim policy in a StorageClass";
         return Some(text.to_owned());
     }
     let was_in_git = object.annotation("mainstay.io/commit").is_some();
     if object.meta().managed_fields.as_ref().is_none_or(Vec::is_empty) && !was_in_git {
-        return Some("nobody wrote it: the cluster made it by itself, and keeps it".to_owned());
+        return Some("it was created automatically and is managed by the cluster".to_owned());
     }
     None
 }
@@ -152,7 +158,7 @@ pub fn adoptable(object: &Object) -> Value {
         strip_addresses(&mut value, &object.value());
     }
     if object.key().is::<Pod>() {
-        // The node of the pod, and the volume by which it reaches the API.
+        // The pod's node and its API access volume.
         kinds::unplace(&mut value);
     }
     if let Some(meta) = value["metadata"].as_object_mut() {
@@ -186,21 +192,21 @@ fn failure(view: &View, key: &Key, why: CommitFailure) -> Failure {
         CommitFailure::Exists => {
             let location = view.origin(key).map(|origin| format!(", at {}", origin.location()));
             let location = location.unwrap_or_default();
-            let text = format!("there is nothing to adopt: Git says all that {key} says{location}");
+            let text = format!("nothing to adopt: {key} already matches Git{location}");
             Failure::invalid(text, Vec::new())
         }
         CommitFailure::Conflict { other, .. } => {
-            Failure::conflict(format!("{other} changed {key} meanwhile: try again"))
+            Failure::conflict(format!("{other} modified {key} concurrently; try again"))
         }
-        CommitFailure::Gone => Failure::not_found(format!("{key} is gone")),
+        CommitFailure::Gone => Failure::not_found(format!("{key} no longer exists")),
         CommitFailure::Refused(problems) => {
-            Failure::invalid(format!("{key} cannot be adopted as it is"), problems)
+            Failure::invalid(format!("{key} cannot be adopted in its current state"), problems)
         }
         CommitFailure::Forbidden(text) | CommitFailure::OverQuota(text) => {
             Failure::forbidden(format!("{key} cannot be adopted: {text}"))
         }
         CommitFailure::Unavailable(text) => {
-            Failure::unavailable(format!("the commit for {key} could not be made: {text}"))
+            Failure::unavailable(format!("cannot create the commit for {key}: {text}"))
         }
     }
 }
@@ -218,7 +224,8 @@ mod tests {
         expected.assert_eq(&serde_json::to_string(&adoptable(&object)).unwrap());
     }
 
-    /// A file must not fix a value that the cluster allocated and may allocate differently later.
+    /// A manifest must not pin a value that the cluster allocated and may allocate differently
+    /// later.
     #[test]
     fn adopted_manifest_omits_defaulted_and_allocated_fields() {
         let service = |fields: Value| {

@@ -21,20 +21,20 @@ use crate::{
     caller::{ANONYMOUS, Impersonator, UNAUTHENTICATED, unauthorized},
 };
 
-/// Most bytes of a bearer token: a token of a service account has about 1 KiB.
+/// Maximum size of a bearer token in bytes; a service account token is about 1 KiB.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
 
-/// Most groups and extra values that one request may ask to impersonate.
+/// Maximum number of groups and extra values that one request can impersonate.
 const IMPERSONATED_MAX: usize = 64;
 
-/// The beginning of a subprotocol that is a token.
+/// The prefix of a subprotocol that carries a token.
 const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 
 /// The group of users with a bootstrap token.
 const BOOTSTRAPPERS: &str = "system:bootstrappers";
 
-/// Authenticates a request and puts a [`User`] into it. The answer is 401 when a credential is
-/// invalid, and when a request without credentials asks for more than health and version.
+/// Authenticates a request and attaches a [`User`] to it. Returns 401 if a credential is invalid,
+/// or if a request without credentials is for anything but health and version.
 pub(super) async fn identify<F: Future<Output = Response>>(
     api: &Api,
     mut request: Request,
@@ -71,7 +71,7 @@ pub(super) async fn identify<F: Future<Output = Response>>(
     next(request).await
 }
 
-/// The user that a request impersonates, if it does and if its user may.
+/// The user that a request impersonates, if any and if permitted.
 fn seen_as(api: &Api, user: &User, headers: &HeaderMap) -> Result<Option<User>, Failure> {
     let Some(wanted) = impersonated(headers)? else { return Ok(None) };
     authz::may_be(&api.view(), user, &wanted)?;
@@ -105,8 +105,8 @@ pub(super) async fn of_token(api: &Api, token: &str, audiences: &[String]) -> Op
             Some(user) => user,
             None => api.backend.log_in(token).await?.authenticated(),
         };
-        // Such tokens are valid for this API alone: a bootstrap token has no audience, and those of
-        // an ID token are the provider's names for this cluster.
+        // These tokens are only valid for this API: a bootstrap token has no audience, and an ID
+        // token's audiences are the provider's names for this cluster.
         let meant = tokens::own().into_iter().filter(|own| audiences.contains(own));
         let audiences: Vec<String> = meant.collect();
         return (!audiences.is_empty()).then_some(Holder { user, audiences });
@@ -129,9 +129,9 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// The token among the subprotocols of a WebSocket, which is the only place where a page can put
-/// one: `base64url.bearer.authorization.k8s.io.<token>`. The function takes it out, because the
-/// agent gets the other subprotocols.
+/// The token in the WebSocket subprotocols, the only place where a browser can put one:
+/// `base64url.bearer.authorization.k8s.io.<token>`. It is removed, because the other subprotocols
+/// are forwarded to the agent.
 fn protocol_token(headers: &mut HeaderMap) -> Option<String> {
     let lines = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
     let offered = lines.filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(','));
@@ -142,7 +142,7 @@ fn protocol_token(headers: &mut HeaderMap) -> Option<String> {
     let others = HeaderValue::from_str(&others.join(", ")).ok().filter(|others| !others.is_empty());
     headers.remove(header::SEC_WEBSOCKET_PROTOCOL);
     headers.extend(others.map(|others| (header::SEC_WEBSOCKET_PROTOCOL, others)));
-    // What is not a token must not count as a request without one.
+    // A malformed token must not be treated as no token.
     Some(token.and_then(|token| String::from_utf8(token).ok()).unwrap_or_default())
 }
 
@@ -170,7 +170,7 @@ fn bootstrapper(view: &View, token: &str, now: Timestamp) -> Option<User> {
     good.then(|| User::named(&format!("system:bootstrap:{id}"), groups).authenticated())
 }
 
-/// Whether a token that expires at `expiration` is good; one that names no time is good for ever.
+/// Whether a token that expires at `expiration` is still valid; one without a time never expires.
 fn lasts(expiration: &str, now: Timestamp) -> bool {
     let at = expiration.parse::<k8s_openapi::jiff::Timestamp>();
     expiration.is_empty() || at.is_ok_and(|at| at.as_millisecond() > now.0)
@@ -209,7 +209,7 @@ fn impersonated(headers: &HeaderMap) -> Result<Option<User>, Failure> {
     }
 }
 
-/// Adds the groups that follow from the name of an impersonated user.
+/// Adds the groups implied by the name of an impersonated user.
 fn completed(mut user: User) -> User {
     let account = user.service_account().map(|(namespace, _)| namespace.to_owned());
     if let Some(namespace) = account.filter(|_| user.groups.is_empty()) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admission::rbac::Who;
+use admission::rbac::RbacUser;
 
 use crate::Failure;
 
@@ -22,7 +22,7 @@ pub struct Peer {
     pub groups: Vec<String>,
 }
 
-/// The user of a request, as access control, audit and metrics see it.
+/// The user of a request, as authorization, audit and metrics see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct User {
     /// `jane`, `system:serviceaccount:shop:web`
@@ -47,8 +47,8 @@ impl User {
     }
 
     /// The user in the form that roles and bindings are checked against.
-    pub(crate) fn who(&self) -> Who<'_> {
-        Who { name: &self.name, groups: &self.groups }
+    pub(crate) fn who(&self) -> RbacUser<'_> {
+        RbacUser { name: &self.name, groups: &self.groups }
     }
 
     /// Whether the user belongs to a group.
@@ -61,7 +61,7 @@ impl User {
         self.name.strip_prefix("system:serviceaccount:")?.split_once(':')
     }
 
-    /// The name of the node that the user is.
+    /// The node name, if the user is a node.
     pub fn node(&self) -> Option<&str> {
         self.name.strip_prefix("system:node:").filter(|_| self.is_in("system:nodes"))
     }
@@ -82,7 +82,7 @@ impl User {
 #[derive(Clone)]
 pub(crate) struct Impersonator(pub(crate) User);
 
-/// The answer to every invalid credential, in Kubernetes' words: it must not give the reason.
+/// The response to any invalid credential, worded as in Kubernetes: it must not reveal the reason.
 pub(crate) fn unauthorized() -> Failure {
     Failure::unauthorized("Unauthorized")
 }

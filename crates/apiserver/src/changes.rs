@@ -1,7 +1,7 @@
-//! `GET /mainstay/v1/changes`: an event stream that says when to ask again.
+//! `GET /mainstay/v1/changes`: an event stream that signals when to refetch.
 //!
-//! A page that shows the cluster reads its data once, and again after each event. So a page that
-//! stays open costs nothing while nothing happens.
+//! The web UI loads its data once, and again after each event, so an open tab costs nothing while
+//! the cluster is idle.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -20,26 +20,27 @@ use tokio::{
 
 use super::Api;
 
-/// Time between two events: a rollout makes hundreds of changes a second, and nobody reads faster.
+/// Minimum time between events: a rollout makes hundreds of changes per second, far more than a
+/// user can follow.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Time between two comments, which keep proxies from closing the stream.
 const COMMENT_EVERY: Duration = Duration::from_secs(30);
 
-/// Time after which a stream ends, as a watch does: the next one is for a user who still has the
-/// right, and perhaps at another server.
+/// Time after which a stream is closed, like a watch: reconnecting checks the user's permissions
+/// again, and may reach another server.
 const STREAM_MAX: Duration = Duration::from_secs(3600);
 
 /// One reader of the stream.
 struct Reader {
     views: watch::Receiver<View>,
-    /// The revision up to which all changes were looked at.
+    /// The revision up to which all changes have been examined.
     cursor: Option<Revision>,
     /// The earliest time of the next event.
     next: Instant,
 }
 
-/// Sends the present revision at once, and then the newest one after each change.
+/// Sends the current revision immediately, then the latest one after each change.
 pub(super) async fn changes(
     State(api): State<Api>,
 ) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
@@ -74,8 +75,8 @@ impl Reader {
     }
 }
 
-/// Whether a view shows more than the view at `cursor`. Leases do not count: controllers renew them
-/// every few seconds, and nobody looks at them.
+/// Whether a view has changes after `cursor`. Leases are ignored: controllers renew them every few
+/// seconds, and users do not watch them.
 fn has_news(view: &View, cursor: Revision) -> bool {
     match view.changes_since(cursor) {
         Some(mut changes) => changes.any(|change| !change.key.is::<Lease>()),
@@ -102,7 +103,7 @@ mod tests {
         json!({ "apiVersion": api_version, "kind": kind, "metadata": metadata })
     }
 
-    /// What must not happen: a page that is woken by a cluster in which nothing happens.
+    /// An idle cluster must not wake the web UI.
     #[test]
     fn lease_updates_do_not_trigger_change_events() {
         let mut cluster = Cluster::web();
@@ -114,7 +115,7 @@ mod tests {
         assert!(has_news(cluster.state.view(), before));
     }
 
-    /// What must not happen: a page that misses the last of many changes.
+    /// The web UI must not miss the last of many changes.
     #[tokio::test]
     async fn many_changes_are_one_event_with_the_last_revision() {
         let mut cluster = Cluster::web();

@@ -1,5 +1,5 @@
-//! The routes of `mainstay <verb>`, under `/mainstay/v1/`: each answer is the JSON that `-o json`
-//! prints.
+//! The routes for `mainstay <subcommand>`, under `/mainstay/v1/`: each response is the JSON that
+//! `-o json` prints.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -34,23 +34,23 @@ use crate::RollbackRequest;
 
 pub use crate::backend::RollbackReport;
 
-/// Most seconds for which a request waits; the caller then asks again.
+/// Maximum seconds that a request waits; the caller then retries.
 pub const WAIT_SECONDS_MAX: u64 = 600;
-/// Most lines that a request can ask for from the end of a log.
+/// Maximum number of lines that can be requested from the end of a log.
 pub const TAIL_LINES_MAX: u32 = 1_000_000;
-/// Most bytes of a push whose changes are shown before it is accepted (`git::PUSH_BYTES_MAX`, with
-/// room for the end of its pack).
+/// Maximum size in bytes of a push that is previewed before it is accepted (`git::PUSH_BYTES_MAX`,
+/// plus space for the end of its pack).
 pub const PUSH_BYTES_MAX: usize = 65 << 20;
-/// The header of a log's answer that names the pod.
+/// The header of a log response that names the pod.
 pub const POD_HEADER: &str = "mainstay-pod";
 
-/// One invariant that does not hold.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CheckLine {
-    /// `Broken`: a guarantee is broken; `Untidy`: an object will still be tidied up.
+    /// `Broken`: a guarantee is violated. `Untidy`: an object has yet to be cleaned up.
     pub severity: String,
-    /// The description of the violation.
+    /// A description of the violation.
     pub message: String,
 }
 
@@ -96,7 +96,7 @@ async fn status(State(api): State<Api>, Query(query): Query<ListQuery>) -> Json<
     Json(report::status(&api.view(), log).at(api.backend.now()))
 }
 
-/// What the first view of the web page shows.
+/// The data for the overview page of the web UI.
 async fn overview(State(api): State<Api>) -> Json<Overview> {
     let log = api.backend.servers().await;
     Json(report::overview(&api.view(), log).at(api.backend.now()))
@@ -119,7 +119,7 @@ async fn volumes(State(api): State<Api>) -> Json<Vec<ClaimLine>> {
     Json(report::claims(&api.view()))
 }
 
-/// The public keys for which users seal values for the cluster.
+/// The public keys that users seal values with for this cluster.
 async fn recipients(State(api): State<Api>) -> Json<Vec<String>> {
     Json(api.backend.recipients())
 }
@@ -142,11 +142,11 @@ async fn commits(
     Ok(Json(report::history(&api.view(), &query.source)))
 }
 
-/// Refuses an unknown source.
+/// Rejects an unknown source.
 fn is_followed(view: &View, source: &str) -> Result<(), Failure> {
     match source == MAIN_SOURCE || view.get::<kinds::GitSource>("", source).is_some() {
         true => Ok(()),
-        false => Err(Failure::not_found(format!("there is no source {source}"))),
+        false => Err(Failure::not_found(format!("source {source} not found"))),
     }
 }
 
@@ -168,7 +168,7 @@ async fn security(State(api): State<Api>) -> Json<Vec<SecurityLine>> {
     Json(lines)
 }
 
-/// The longest time to wait; the answer comes earlier when the outcome is known.
+/// The maximum time to wait; the response is sent as soon as the outcome is known.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct WaitQuery {
@@ -176,7 +176,7 @@ struct WaitQuery {
     timeout_seconds: u64,
     #[serde(default = "main_source")]
     source: String,
-    /// Whether only the rollout of the commit counts.
+    /// Whether to consider only the commit's rollout.
     #[serde(default)]
     rollout: bool,
 }
@@ -217,15 +217,16 @@ async fn wait(
     Ok(Json(last))
 }
 
-/// Whether the source's head contains a commit that has no `Commit` object. Git is asked only then.
+/// Whether the source's head contains a commit that has no `Commit` object. Git is only queried in
+/// that case.
 async fn follows(api: &Api, view: &View, commit: &CommitName) -> bool {
     let Some(head) = view.head_of(&commit.source) else { return false };
     let head = CommitName::new(&commit.source, &head.commit);
     view.commit(commit).is_none() && api.backend.contains(head, commit.id.clone()).await
 }
 
-/// The commit that brought `commit` into the cluster, when that was not admitted on its own: the
-/// oldest of the admitted commits that contain it.
+/// The commit that brought `commit` into the cluster if it was not applied on its own: the oldest
+/// accepted commit that contains it.
 async fn admitted_with(api: &Api, view: &View, commit: &CommitName) -> Option<CommitName> {
     if view.commit(commit).is_some_and(|known| known.status.timings.admitted_at.is_some()) {
         return None;
@@ -258,7 +259,7 @@ async fn plan(
     api.backend.plan(query.revision, query.merged).await.map(Json)
 }
 
-/// What a commit changed against its parent.
+/// The changes of a commit relative to its parent.
 async fn difference(
     State(api): State<Api>,
     Path(commit): Path<String>,
@@ -280,7 +281,7 @@ async fn node(
     Path(name): Path<String>,
 ) -> Result<Json<NodeReport>, Failure> {
     let report = report::node_report(&api.view(), &name);
-    report.map(Json).ok_or_else(|| Failure::not_found(format!("there is no node {name}")))
+    report.map(Json).ok_or_else(|| Failure::not_found(format!("node {name} not found")))
 }
 
 #[derive(Deserialize)]
@@ -366,7 +367,7 @@ async fn approve(
     let reason = query.reason.split_whitespace().collect::<Vec<_>>().join(" ");
     if reason.is_empty() {
         return Err(Failure::bad_request(
-            "an approval needs a reason: write in `reason` why the commit may run",
+            "an approval requires a reason: set `reason` to explain why the commit may be applied",
         ));
     }
     let commit = api.backend.approve(full_id(&query.revision)?, reason, peer).await?;
@@ -381,17 +382,17 @@ pub(super) fn default_namespace() -> String {
     "default".to_owned()
 }
 
-/// An object in the form in which users name it: `deployment/web`, `po/web-1`, `node/n1`; and
-/// perhaps another one, to which it gets no connection.
+/// An object as users write it (`deployment/web`, `po/web-1`, `node/n1`), and optionally a second
+/// object that it cannot connect to.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct WhyQuery {
     object: String,
     #[serde(default = "default_namespace")]
     namespace: String,
-    /// The object that does not answer.
+    /// The unreachable object.
     to: Option<String>,
-    /// Its namespace, when it is another one.
+    /// Its namespace, if different.
     to_namespace: Option<String>,
     port: Option<u16>,
     protocol: Option<String>,
@@ -413,14 +414,14 @@ async fn why(
         let steps = report::why_connection(&view, object, target);
         return steps
             .map(Json)
-            .ok_or_else(|| Failure::not_found(format!("{} or {to} has no pod", query.object)));
+            .ok_or_else(|| Failure::not_found(format!("{} or {to} has no pods", query.object)));
     }
     let verdicts = |pod: &Object| api.backend.verdicts(&view, pod);
     let steps = report::why(&view, object.key(), &verdicts);
     steps.map(Json).ok_or_else(|| Failure::not_found(format!("{} not found", object.key())))
 }
 
-/// Refuses a user without a rule for the path who may not read the objects of a question.
+/// Denies a user who has no rule for the path and cannot read the queried objects.
 fn may_explain(view: &View, user: &User, query: &WhyQuery) -> Result<(), Failure> {
     let target = authz::Target::Path("/mainstay/v1/why");
     if authz::may(view, &Action { user, verb: "get", target }) {
@@ -460,7 +461,7 @@ pub(super) fn find<'a>(view: &'a View, text: &str, namespace: &str) -> Result<&'
 fn named<'a>(view: &'a View, text: &str, namespace: &str) -> Result<(&'a KindInfo, Key), Failure> {
     let form = || {
         let text =
-            format!("{text:?} does not name an object: write it as deployment/web or pod/web-1");
+            format!("invalid object reference {text:?}: use the form deployment/web or pod/web-1");
         Failure::bad_request(text)
     };
     let (kind, name) = text.split_once('/').ok_or_else(form)?;
@@ -470,10 +471,10 @@ fn named<'a>(view: &'a View, text: &str, namespace: &str) -> Result<(&'a KindInf
         wanted == info.singular || wanted == info.plural || short()
     };
     let info = view.kinds().iter().find(named).ok_or_else(|| {
-        // Only the kinds on which the cluster acts, not all that the API accepts.
+        // Only kinds that have an effect in the cluster, not all that the API accepts.
         let active = view.kinds().iter().filter(|info| !info.inert);
         let kinds: Vec<&str> = active.map(|info| info.singular.as_str()).collect();
-        let text = format!("there is no kind {kind:?}; known are {}", kinds.join(", "));
+        let text = format!("unknown kind {kind:?}; known kinds: {}", kinds.join(", "));
         Failure::bad_request(text)
     })?;
     let namespace = if info.namespaced { namespace } else { "" };
@@ -536,18 +537,21 @@ fn log_request(view: &View, query: LogsQuery) -> Result<(NodeName, LogRequest), 
     };
     let object = find(view, &text, &query.namespace)?;
     if !object.key().is::<Pod>() && !object.key().is::<Deployment>() {
-        let text = format!("{} has no log: ask for a pod or a deployment", object.key());
+        let text = format!("{} has no logs: specify a pod or a deployment", object.key());
         return Err(Failure::bad_request(text));
     }
     let (key, pod, node) = speaker(view, object)
-        .ok_or_else(|| Failure::not_found(format!("{} has no pod on a node", object.key())))?;
+        .ok_or_else(|| Failure::not_found(format!("{} has no scheduled pods", object.key())))?;
     let containers = pod.spec.iter().flat_map(|spec| {
         spec.containers.iter().chain(spec.init_containers.iter().flatten()).map(|c| c.name.as_str())
     });
     let containers: Vec<&str> = containers.collect();
     let container = match &query.container {
         Some(name) if !containers.contains(&name.as_str()) => {
-            let text = format!("{key} has no container {name:?}, only {}", containers.join(", "));
+            let text = format!(
+                "{key} has no container {name:?}; choose one of: {}",
+                containers.join(", ")
+            );
             return Err(Failure::bad_request(text));
         }
         Some(name) => name.clone(),
@@ -582,8 +586,8 @@ fn speaker<'a>(view: &'a View, object: &'a Object) -> Option<(&'a Key, &'a Pod, 
     pods.into_iter().find_map(bound)
 }
 
-/// Reports a push, so that the server fetches now. A sender with too many requests is refused
-/// before the body is read; the backend checks the signature before it parses the body.
+/// Reports a push, so that the server fetches immediately. A rate-limited sender is rejected before
+/// the body is read; the backend checks the signature before it parses the body.
 pub(super) async fn hook(
     State(api): State<Api>,
     request: Request,

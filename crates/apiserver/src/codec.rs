@@ -1,8 +1,8 @@
-//! Reads the bytes of a request's body into a value.
+//! Decodes a request body into a value.
 //!
-//! In: bytes and a `Content-Type`. Out: [`BodyValue`], the value and the problems that strict
-//! reading finds in the text. The request's `fieldValidation` decides whether a problem is a
-//! refusal, a warning or ignored. Called by the handlers that read bodies.
+//! In: bytes and a `Content-Type`. Out: [`BodyValue`], the value and any problems that strict
+//! decoding finds. The request's `fieldValidation` decides whether a problem is an error, a warning
+//! or ignored. Called by the handlers that read bodies.
 
 use std::{cell::RefCell, fmt};
 
@@ -12,33 +12,33 @@ use serde_saphyr::DuplicateKeyPolicy;
 
 use super::protobuf;
 
-/// Deepest nesting of a body; manifests have the same limit of 64.
+/// Maximum nesting depth of a body; manifests have the same limit of 64.
 const DEPTH_MAX: usize = 64;
 
-/// Most nodes of a YAML body after aliases were expanded.
+/// Maximum number of nodes in a YAML body after alias expansion.
 const NODES_MAX: usize = 300_000;
 
-/// Most problems that an answer lists.
+/// Maximum number of problems listed in a response.
 const PROBLEMS_MAX: usize = 32;
 
 /// The value of a body, and the problems in its text.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct BodyValue {
     pub(super) value: Value,
-    /// Duplicate fields, in Kubernetes' words (`duplicate field "data.a"`); the last value counts.
+    /// Duplicate fields, worded as in Kubernetes (`duplicate field "data.a"`); the last value wins.
     pub(super) problems: Vec<String>,
 }
 
 /// Why a body cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum CodecError {
-    /// The answer is 415.
+    /// Returns 415.
     #[error(
         "the body of the request was in an unknown format - accepted media types include: \
          application/json, application/yaml, application/vnd.kubernetes.protobuf"
     )]
     UnknownFormat,
-    /// The answer is 400.
+    /// Returns 400.
     #[error("{0}")]
     Malformed(String),
 }

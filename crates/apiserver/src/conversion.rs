@@ -1,9 +1,9 @@
-//! Converts custom objects between the versions of their kind by the webhook of the definition.
+//! Converts custom objects between versions using the CRD's conversion webhook.
 //!
 //! In: objects and a version. Out: the objects at that version. Kinds without such a webhook pass
-//! through unchanged. Called for the answers and the writes of the API (`resources::conversion`),
-//! and for admission webhooks, which see objects at the version of their rules. The question and
-//! the meaning of its answer are in [`kinds::Conversion`].
+//! through unchanged. Called for API responses and writes (`resources::conversion`), and for
+//! admission webhooks, which see objects at the version in their rules. The request and the
+//! interpretation of its response are in [`kinds::Conversion`].
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use model::Object;
 
 use super::admission::webhooks::{WebhookCaller, uid};
 
-/// The time in which a webhook must answer, as in Kubernetes.
+/// The webhook timeout, as in Kubernetes.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// The objects at a version. The webhook is asked once about all that have the same version;
-/// `bits` are random, for the ids of the questions. An error is in Kubernetes' words.
+/// Converts objects to a version, with one webhook call per source version. `bits` is randomness
+/// for the request ids. Errors are worded as in Kubernetes.
 pub(crate) async fn convert(
     caller: &dyn WebhookCaller,
     info: &KindInfo,
@@ -55,5 +55,5 @@ pub(crate) async fn convert_one(
     bits: u128,
 ) -> Result<Object, String> {
     let converted = convert(caller, info, api_version, vec![object], bits).await?;
-    converted.into_iter().next().ok_or_else(|| "a conversion gave no object".to_owned())
+    converted.into_iter().next().ok_or_else(|| "conversion returned no object".to_owned())
 }

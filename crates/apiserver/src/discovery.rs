@@ -1,9 +1,9 @@
 //! Discovery: versions, groups and resources, all from the registry.
 //!
-//! `/api`, `/apis` and a document for each group and version, or a single document with all groups
-//! for clients that accept the aggregated form (kubectl from 1.26). Resources that are answered but
-//! not stored (reviews) are in [`ANSWERED`]; custom kinds are added in [`resources`], and the
-//! groups of extension servers in [`served`].
+//! Serves `/api`, `/apis` and a document per group and version, or a single document with all
+//! groups for clients that accept the aggregated form (kubectl 1.26 and later). Virtual resources
+//! (reviews) are in [`SERVED_ONLY`]; custom kinds are added in [`resources`], and the groups of
+//! extension servers in [`served`].
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
@@ -14,7 +14,7 @@ use axum::{
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
-use kinds::{ANSWERED, ExtensionServer, KindInfo, Subresource, VirtualResource};
+use kinds::{ExtensionServer, KindInfo, SERVED_ONLY, Subresource, VirtualResource};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256, Sha512};
 use state::View;
@@ -106,7 +106,7 @@ fn resources(view: &View) -> Groups {
                 .push(stored(info, api_version));
         }
     }
-    for of in ANSWERED {
+    for of in SERVED_ONLY {
         groups.entry(key(of.group, of.version)).or_default().resources.push(answered(of));
     }
     for version in groups.values_mut() {
@@ -115,7 +115,7 @@ fn resources(view: &View) -> Groups {
     groups
 }
 
-/// All groups, with those of extension servers as they answered their last check.
+/// All groups, including those of extension servers as of their last check.
 fn served(api: &Api) -> Groups {
     let (view, catalog) = (api.view(), api.backend.catalog());
     let mut groups = resources(&view);
@@ -125,7 +125,7 @@ fn served(api: &Api) -> Groups {
         let resources = catalog.get(object.key().name.as_str()).cloned();
         let resources = resources.filter(|_| kinds::is_extension_available(registration));
         let version = groups.entry((server.group, server.version)).or_default();
-        // The built-in metrics stay listed until their replacement answers.
+        // The built-in metrics stay listed until their replacement is available.
         if resources.is_some() || version.resources.is_empty() {
             let (group_priority, version_priority) =
                 (spec.group_priority_minimum, spec.version_priority);
@@ -413,13 +413,13 @@ pub(super) fn tagged(headers: &HeaderMap, body: &str, media: &str) -> Response {
     response
 }
 
-/// Kubernetes' answer for a path in no group.
+/// Kubernetes' response for a path outside any group.
 pub(super) fn no_page() -> Response {
     let headers = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
     (StatusCode::NOT_FOUND, headers, "404 page not found\n").into_response()
 }
 
-/// The answer for an unknown path.
+/// The response for an unknown path.
 pub(super) async fn nothing() -> Response {
     no_page()
 }

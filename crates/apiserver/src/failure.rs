@@ -1,4 +1,4 @@
-//! Failures of requests, in the form of Kubernetes.
+//! Request failures in Kubernetes' format.
 
 use axum::{
     http::{HeaderValue, Method, StatusCode, Uri, header},
@@ -16,19 +16,19 @@ use serde_json::{Value, json};
 pub struct Failure {
     /// The HTTP status.
     pub code: StatusCode,
-    /// One word of Kubernetes' list (`NotFound`); empty where Kubernetes gives no reason.
+    /// A Kubernetes status reason (`NotFound`); empty where Kubernetes gives none.
     pub reason: &'static str,
     /// A text for users: the cause, and how to solve the problem.
     pub message: String,
     /// The problems in the client's files, with their positions.
     pub problems: Vec<Problem>,
-    /// The object that the failure is about, for programs.
+    /// Machine-readable details about the affected object.
     pub details: Option<Box<Details>>,
     /// The token with which the client can continue an expired list.
     pub continue_token: Option<Box<str>>,
 }
 
-/// The object that a failure is about, for programs.
+/// Machine-readable details about the object affected by a failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Details {
@@ -44,24 +44,23 @@ pub struct Details {
     /// The object's uid.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub uid: String,
-    /// The mistakes in the request.
+    /// The errors in the request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<Cause>,
-    /// Seconds to wait before asking again.
+    /// Seconds to wait before retrying.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry_after_seconds: Option<u32>,
 }
 
-/// One mistake in a request.
+/// One error in a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Cause {
-    /// One word of Kubernetes' list (`FieldValueInvalid`); empty when the mistake is not in a
-    /// field.
+    /// A Kubernetes cause type (`FieldValueInvalid`); empty if the error is not about a field.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// The mistake.
+    /// The error message.
     pub message: String,
-    /// The field; empty when the mistake is not in a field.
+    /// The field; empty if the error is not about a field.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub field: String,
 }
@@ -93,7 +92,7 @@ impl Failure {
         Self::of(StatusCode::UNAUTHORIZED, "Unauthorized", message)
     }
 
-    /// The user does not have the right to do this.
+    /// The user does not have permission.
     pub fn forbidden(message: impl Into<String>) -> Self {
         Self::of(StatusCode::FORBIDDEN, "Forbidden", message)
     }
@@ -113,7 +112,7 @@ impl Failure {
         Self { problems, ..Self::of(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message) }
     }
 
-    /// Too many requests at once; try again in a second.
+    /// Too many concurrent requests; retry in a second.
     pub fn too_many(message: impl Into<String>) -> Self {
         Self::too_many_for(1, message)
     }
@@ -124,18 +123,18 @@ impl Failure {
         Self::of(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message).with(details)
     }
 
-    /// This server cannot answer now (it does not lead, its remote is down); another server or a
-    /// later request may succeed.
+    /// This server cannot handle the request now (it is not the leader, or its remote is down);
+    /// another server or a later request may succeed.
     pub fn unavailable(message: impl Into<String>) -> Self {
         Self::of(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
     }
 
-    /// The answer took too long.
+    /// The request timed out.
     pub fn timeout(message: impl Into<String>) -> Self {
         Self::of(StatusCode::GATEWAY_TIMEOUT, "Timeout", message)
     }
 
-    /// The server itself made a mistake.
+    /// An internal server error.
     pub fn internal(message: impl Into<String>) -> Self {
         Self::of(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", message)
     }
@@ -196,7 +195,7 @@ impl Failure {
         Self::of(code, reason, text).with(details)
     }
 
-    /// The refusal of a webhook, with the webhook's own status and reason.
+    /// A webhook rejection, with the webhook's own status and reason.
     pub fn vetoed(code: u16, reason: &str, message: &str) -> Self {
         const REASONS: [&str; 10] = [
             "BadRequest",
@@ -290,7 +289,7 @@ pub(super) fn qualified(name: &str, group: &str) -> String {
     if group.is_empty() { name.to_owned() } else { format!("{name}.{group}") }
 }
 
-/// The reason for a failure, for the audit log; stored in the extensions of the answer.
+/// The reason for a failure, for the audit log; stored in the response extensions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct FailureReason {
     pub(super) reason: &'static str,
@@ -313,6 +312,6 @@ impl IntoResponse for Failure {
 }
 
 pub(super) async fn no_such_method(method: Method, uri: Uri) -> Failure {
-    let message = format!("{method} is not possible at {}", uri.path());
+    let message = format!("method {method} is not allowed for {}", uri.path());
     Failure::of(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", message)
 }

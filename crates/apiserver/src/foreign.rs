@@ -1,9 +1,9 @@
-//! Refuses what the page of another site asks for in a user's name.
+//! Rejects cross-site requests made on a user's behalf.
 //!
-//! A browser shows its user's certificate to a server whichever page sends the request. The other
-//! page cannot read the answer, but a write would have happened, and an open stream would cost the
-//! server memory. Browsers say where a request comes from, and no page can change that. Programs do
-//! not send these headers, except that some WebSocket libraries always send an `Origin`.
+//! A browser presents its user's certificate regardless of which page sends the request. The other
+//! site cannot read the response, but a write would still happen, and an open stream would cost
+//! server memory. Browsers report where a request comes from, and a page cannot change that. Other
+//! clients do not send these headers, except that some WebSocket libraries always send `Origin`.
 
 use axum::{
     extract::Request,
@@ -15,7 +15,7 @@ use super::{Failure, RequestInfo, fairness::Class};
 /// Where a request comes from (w3.org/TR/fetch-metadata).
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// The refusal of a write, an event stream or a WebSocket that the page of another site asks for.
+/// The error for a cross-site write, event stream or WebSocket.
 pub(super) fn refusal(request: &Request) -> Option<Failure> {
     let headers = request.headers();
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
@@ -25,14 +25,14 @@ pub(super) fn refusal(request: &Request) -> Option<Failure> {
     }
     let origin = headers.get(header::ORIGIN).and_then(|origin| origin.to_str().ok());
     let text = format!(
-        "a page of {} asked for this: pages of other sites may neither change the cluster nor open \
-         streams; use the cluster's own page, at /ui/",
+        "cross-origin request from {} denied: other sites cannot modify the cluster or open streams; use the \
+         cluster's web UI at /ui/",
         origin.unwrap_or("another site")
     );
     Some(Failure::forbidden(text))
 }
 
-/// Whether a browser says that the page of another site sent a request to `host`.
+/// Whether the browser reports a request to `host` as cross-site.
 pub fn is_foreign(headers: &HeaderMap, host: Option<&str>) -> bool {
     match (headers.get(SITE), headers.get(header::ORIGIN)) {
         // `none`: the user typed the address.
@@ -57,7 +57,7 @@ fn is_program_socket(headers: &HeaderMap) -> bool {
         && !headers.get(header::USER_AGENT).is_some_and(is_browser)
 }
 
-/// Whether a request does something even when nobody reads its answer.
+/// Whether a request has an effect even if its response is not read.
 fn is_risky(request: &Request) -> bool {
     !matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
         || request.headers().contains_key(header::UPGRADE)

@@ -1,5 +1,5 @@
-//! `mainstay freeze` and `thaw`: a commit that begins or ends a freeze, in the name of the user who
-//! sends the request.
+//! `mainstay freeze` and `thaw`: creates a commit that starts or ends a freeze, on behalf of the
+//! requesting user.
 
 use axum::{
     Json, Router,
@@ -14,40 +14,40 @@ use serde_json::{Value, json};
 
 use super::{Api, CommitFailure, Failure, Peer, WriteRequest};
 
-/// Longest freeze that may be requested: a year. A longer one needs a file.
+/// Maximum duration of a requested freeze: one year. A longer one needs a manifest.
 const SECONDS_MAX: u64 = 366 * 24 * 3600;
 
-/// A request to begin or to end a freeze.
+/// A request to start or end a freeze.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct FreezeRequest {
     /// The name of the Freeze.
     pub name: String,
-    /// The duration from now, in seconds; ends the freeze when absent.
+    /// The duration from now, in seconds. If omitted, the freeze is ended.
     pub seconds: Option<u64>,
     /// The reason for the freeze.
     #[serde(default)]
     pub reason: String,
-    /// Folders or files that the freeze protects.
+    /// Directories or files that the freeze protects.
     #[serde(default)]
     pub paths: Vec<String>,
     /// Namespaces that the freeze protects.
     #[serde(default)]
     pub namespaces: Vec<String>,
-    /// The sources whose commits are held; all when empty.
+    /// The sources whose commits are blocked; all sources if empty.
     #[serde(default)]
     pub sources: Vec<String>,
 }
 
-/// The commit that begins or ends the freeze.
+/// The commit that starts or ends the freeze.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FreezeReport {
     /// The name of the Freeze.
     pub freeze: String,
-    /// The full id of the commit.
+    /// The full commit ID.
     pub commit: String,
-    /// The time at which the freeze ends by itself (RFC 3339); absent when the request ended it.
+    /// When the freeze expires (RFC 3339). Omitted if the request ended it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
 }
@@ -61,11 +61,13 @@ async fn freeze(
     Extension(peer): Extension<Peer>,
     body: Bytes,
 ) -> Result<Json<FreezeReport>, Failure> {
-    let wrong = |e: serde_json::Error| Failure::bad_request(format!("the request: {e}"));
+    let wrong = |e: serde_json::Error| Failure::bad_request(format!("invalid request: {e}"));
     let request: FreezeRequest = serde_json::from_slice(&body).map_err(wrong)?;
     let too_long = request.seconds.is_some_and(|seconds| seconds == 0 || seconds > SECONDS_MAX);
     if too_long {
-        return Err(Failure::bad_request("a freeze lasts from a second to a year"));
+        return Err(Failure::bad_request(
+            "the freeze duration must be between one second and one year",
+        ));
     }
     let until = request.seconds.map(|seconds| {
         let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
@@ -112,10 +114,10 @@ fn written(name: &str, spec: &FreezeSpec) -> Value {
 fn failure(name: &str, why: CommitFailure) -> Failure {
     match why {
         CommitFailure::Conflict { other, .. } => {
-            Failure::conflict(format!("{other} changed the freeze {name} meanwhile: try again"))
+            Failure::conflict(format!("{other} modified freeze {name} concurrently; try again"))
         }
-        CommitFailure::Gone => Failure::not_found(format!("there is no freeze {name} in Git")),
-        CommitFailure::Exists => Failure::conflict(format!("there is a freeze {name} already")),
+        CommitFailure::Gone => Failure::not_found(format!("freeze {name} not found in Git")),
+        CommitFailure::Exists => Failure::conflict(format!("freeze {name} already exists")),
         CommitFailure::Refused(problems) => {
             Failure::invalid("the freeze cannot be committed", problems)
         }

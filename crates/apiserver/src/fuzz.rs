@@ -1,5 +1,5 @@
-//! Feeds broken bytes to every decoder of requests: bodies, patches, tokens, paths, queries and
-//! headers. `tests/run fuzz 10m` takes longer.
+//! Feeds malformed bytes to every request decoder: bodies, patches, tokens, paths, queries and
+//! headers. `tests/run fuzz 10m` runs longer.
 #![allow(clippy::disallowed_methods, reason = "a test that does I/O")]
 
 #[path = "../../../tests/fuzz/engine.rs"]
@@ -232,7 +232,7 @@ impl Server {
         Self { backend, front, runtime }
     }
 
-    /// Sends a request through all layers; returns the status and the whole body of the answer.
+    /// Sends a request through all layers; returns the response status and body.
     fn ask(&self, request: Request<Body>) -> (StatusCode, Bytes) {
         self.runtime.block_on(async {
             let response = self.front.clone().oneshot(request).await.unwrap();
@@ -252,15 +252,14 @@ impl Server {
         request.extensions_mut().insert(admin());
         let (status, text) = self.ask(request);
         let answer = String::from_utf8_lossy(&text);
-        // The server waits for a future resource version and then answers with a timeout, as
-        // Kubernetes does.
+        // The server waits for a future resource version and then times out, as Kubernetes does.
         let in_time = !answer.contains("ResourceVersionTooLarge");
         assert!(!(status.is_server_error() && in_time), "{method} {target}: {status} {answer}");
         status
     }
 }
 
-/// Selectors, continue tokens, resource versions and the other words of a list's query.
+/// Selectors, continue tokens, resource versions and the other list query parameters.
 #[test]
 fn queries() {
     let token = BASE64_URL_SAFE_NO_PAD
@@ -333,7 +332,7 @@ fn tokens() {
             let request = Request::builder().uri("/api/v1/pods").header("authorization", value);
             Some(server.ask(request.body(Body::empty()).unwrap()).0)
         };
-        // The account does not exist, so even a signed token must be refused.
+        // The account does not exist, so even a signed token must be rejected.
         assert!(!bearer(input).is_some_and(|status| status.is_success()));
         let forged = server.backend.token_key.sign(input).unwrap();
         assert!(!bearer(forged.as_bytes()).is_some_and(|status| status.is_success()));

@@ -1,5 +1,4 @@
-//! The limits of all requests: how many run at once, how long an answer may take, and the count of
-//! answers.
+//! Limits for all requests (concurrency and timeout), and response counters.
 
 use std::{
     any::Any,
@@ -19,18 +18,17 @@ use report::Sample;
 
 use super::{Failure, RequestInfo, fairness::Class};
 
-/// Most requests that are answered at once. Each request holds at most a body of 2 MiB and a view,
-/// so this bounds memory. [`fairness`](super::fairness) divides them among the lanes.
+/// Maximum number of concurrent requests. Each holds at most a 2 MiB body and a view, so this
+/// bounds memory. [`fairness`](super::fairness) divides them among the lanes.
 pub const REQUESTS_MAX: usize = 256;
-/// Most requests at once that wait for the cluster or for the start of a stream, and most open
-/// streams (logs, exec, port-forward, proxies); they need little memory, but for a long time.
-/// [`fairness`](super::fairness) divides them too.
+/// Maximum number of concurrent requests that wait for the cluster or for a stream to start, and of
+/// open streams (logs, exec, port-forward, proxies); they need little memory, but for a long time.
+/// [`fairness`](super::fairness) divides these too.
 pub const STREAMS_MAX: usize = 256;
-/// Seconds that an answer may take before the client gets a timeout; waits and streams have limits
-/// of their own.
+/// The request timeout in seconds; waits and streams have their own limits.
 pub const REQUEST_SECONDS_MAX: u64 = 60;
 
-/// Counts running and answered requests.
+/// Counts in-flight and completed requests.
 #[derive(Default)]
 pub(super) struct Gate {
     answered: Mutex<BTreeMap<u16, u64>>,
@@ -43,7 +41,7 @@ impl Gate {
         *answered.entry(code).or_default() += 1;
     }
 
-    /// The number of answered requests, by HTTP status.
+    /// The number of completed requests, by HTTP status.
     pub(super) fn samples(&self) -> Vec<Sample> {
         let answered = self.answered.lock().unwrap_or_else(PoisonError::into_inner);
         let sample = |(code, n): (&u16, &u64)| {
@@ -53,8 +51,8 @@ impl Gate {
     }
 }
 
-/// Values that live as long as a request's stream, even after the head of the answer: the request's
-/// seat and its audit record.
+/// Values that live as long as a request's stream, even after the response headers are sent: the
+/// request's seat and its audit record.
 #[derive(Clone, Default)]
 pub(super) struct StreamGuards(Vec<Arc<dyn Any + Send + Sync>>);
 
@@ -72,8 +70,8 @@ impl StreamGuards {
     }
 }
 
-/// Holds a value until the body of an answer ends. After a switch of protocols, the task that
-/// carries the bytes holds it, by [`StreamGuards`].
+/// Holds a value until the response body ends. After a protocol upgrade, the relay task holds it
+/// via [`StreamGuards`].
 pub(super) fn until_over(response: Response, what: Arc<dyn Any + Send + Sync>) -> Response {
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         return response;
@@ -86,8 +84,8 @@ pub(super) fn until_over(response: Response, what: Arc<dyn Any + Send + Sync>) -
     })
 }
 
-/// Counts answers, and ends those that take too long. A stream has limits of its own from the head
-/// of its answer on.
+/// Counts responses and enforces the request timeout. Once its response headers are sent, a stream
+/// has its own limits.
 pub(super) async fn counted<F: Future<Output = Response>>(
     gate: &Gate,
     info: &RequestInfo,
@@ -109,5 +107,5 @@ pub(super) async fn counted<F: Future<Output = Response>>(
 }
 
 fn late() -> Failure {
-    Failure::timeout(format!("no answer within {REQUEST_SECONDS_MAX}s: the server is busy"))
+    Failure::timeout(format!("request timed out after {REQUEST_SECONDS_MAX}s: the server is busy"))
 }

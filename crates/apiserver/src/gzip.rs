@@ -1,4 +1,4 @@
-//! Compressed answers, for clients that accept gzip.
+//! Response compression for clients that accept gzip.
 
 use std::io::Write;
 
@@ -13,9 +13,9 @@ use flate2::{Compression, write::GzEncoder};
 
 use super::Failure;
 
-/// Answers to verbs of this size and more are compressed: browsers ask for them again after each
-/// change, from anywhere. For smaller answers compression takes more time than it saves.
-const VERB_BYTES_MIN: u64 = 16 << 10;
+/// CLI route responses of at least this size are compressed: browsers refetch them after each
+/// change, over any network. For smaller responses, compression takes more time than it saves.
+const CLI_ROUTE_BYTES_MIN: u64 = 16 << 10;
 
 /// Whether a client accepts gzip.
 pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
@@ -27,7 +27,7 @@ pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
     })
 }
 
-/// An answer whose body is compressed already, with the headers that say so.
+/// A response with an already compressed body, and the matching headers.
 pub(super) fn marked(answer: impl IntoResponse) -> Response {
     let mut response = answer.into_response();
     let headers = response.headers_mut();
@@ -36,19 +36,21 @@ pub(super) fn marked(answer: impl IntoResponse) -> Response {
     response
 }
 
-/// Compresses a long answer to a verb. Streams have no size, and stay as they are.
+/// Compresses a large CLI route response. Streams have no size and are left unchanged.
 pub(super) async fn verbs(request: Request, next: Next) -> Response {
     let accepted = is_accepted(request.headers());
     let response = next.run(request).await;
     let size = response.body().size_hint().exact();
-    if !accepted || size.is_none_or(|size| size < VERB_BYTES_MIN) {
+    if !accepted || size.is_none_or(|size| size < CLI_ROUTE_BYTES_MIN) {
         return response;
     }
     let (mut parts, body) = response.into_parts();
     parts.headers.remove(header::CONTENT_LENGTH);
     match packed(body).await {
         Ok(bytes) => marked((parts, bytes)),
-        Err(error) => Failure::internal(format!("the answer: {error}")).into_response(),
+        Err(error) => {
+            Failure::internal(format!("cannot compress the response: {error}")).into_response()
+        }
     }
 }
 

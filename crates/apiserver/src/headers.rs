@@ -1,4 +1,4 @@
-//! Headers that every answer carries, as Kubernetes' do.
+//! Headers set on every response, as in Kubernetes.
 
 use axum::{
     body::{Body, HttpBody},
@@ -10,13 +10,13 @@ use axum::{
 use super::Api;
 use crate::audit::id::AuditId;
 
-/// The header that identifies one request in answers and in the audit log.
+/// The header that identifies a request in responses and in the audit log.
 pub(super) const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
-/// Most bytes of an id that a client sends.
+/// Maximum size of a client-supplied id, in bytes.
 const AUDIT_ID_BYTES_MAX: usize = 64;
 
-/// Gives each request its id (the client's, if the client sent one) and each answer its headers.
+/// Assigns each request an id (the client's, if it sent one) and sets the common response headers.
 pub(super) async fn common<F: Future<Output = Response>>(
     api: &Api,
     mut request: Request,
@@ -38,8 +38,8 @@ pub(super) async fn common<F: Future<Output = Response>>(
     response
 }
 
-/// Sets the length of an answer whose size is known, and removes the body of an answer to a HEAD
-/// request: a router does the same only for its own routes.
+/// Sets the length of a response of known size, and removes the body for a HEAD request: a router
+/// only does this for its own routes.
 pub(super) async fn sized<F: Future<Output = Response>>(
     request: Request,
     next: impl FnOnce(Request) -> F,
@@ -47,7 +47,7 @@ pub(super) async fn sized<F: Future<Output = Response>>(
     let is_head = request.method() == Method::HEAD;
     let mut response = next(request).await;
     let length = response.body().size_hint().exact();
-    // An answer that switches protocols, or has no content, has no length (RFC 9110 §8.6).
+    // A response that switches protocols or has no content has no length (RFC 9110 §8.6).
     let has_length =
         !response.status().is_informational() && response.status() != StatusCode::NO_CONTENT;
     if let Some(length) = length.filter(|_| has_length) {

@@ -10,10 +10,10 @@ use serde_json::json;
 use super::Api;
 use crate::Check;
 
-/// Passes as soon as the process answers.
+/// Passes whenever the process responds.
 const PING: Check = Check { name: "ping", failed: None };
 
-/// Liveness only needs the process to answer, so that only a hanging process is restarted.
+/// Liveness only requires the process to respond, so that only a hung process is restarted.
 pub(super) async fn live(RawQuery(query): RawQuery) -> Response {
     response("livez", &[PING], &query.unwrap_or_default())
 }
@@ -75,7 +75,7 @@ pub(super) async fn version() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], text).into_response()
 }
 
-/// The architecture in Go's words, as clients expect it.
+/// The architecture by its Go name, as clients expect.
 fn arch() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

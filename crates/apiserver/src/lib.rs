@@ -1,32 +1,31 @@
 #![cfg_attr(test, expect(clippy::disallowed_methods, reason = "tests start promtool"))]
 //! The HTTP API of a server.
 //!
-//! In: requests with the [`Peer`] that the TLS listener has identified, and a [`Backend`] with the
-//! functions of the server. Out: [`routers`] for the port with TLS and the port without TLS.
-//! `server` serves them, and an agent serves the [`metrics_router`]; the clients are `cli` and
-//! kubectl. Never here: the decisions of controllers, and access to the log other than through
+//! In: requests with the [`Peer`] identified by the TLS listener, and a [`Backend`] with the
+//! server's functions. Out: [`routers`] for the TLS port and the plaintext port. `server` serves
+//! them, and an agent serves the [`metrics_router`]; the clients are `cli` and kubectl. Out of
+//! scope: controller decisions, and access to the Raft log other than through
 //! [`StoreBackend::propose`].
 //!
-//! | path | users | answer |
+//! | path | users | response |
 //! |---|---|---|
-//! | `/healthz` `/livez` `/readyz` `/version` | everybody | whether the server lives and is ready, and its version |
-//! | `/api` `/apis` and below, to the version | users with the right ([`authz`]) | the list of resources ([`discovery`]) |
-//! | `/api/V/…` `/apis/G/V/…` | users with the right | objects ([`resources`], whose page lists the places where other modules connect) |
-//! | `/apis/metrics.k8s.io/…` | users with the right | the present use of CPU and memory by nodes and pods ([`top`]) |
-//! | `/apis/G/V/…` of an APIService with a Service | users with the right | the answer of that Service ([`aggregation`]) |
-//! | `POST /hooks/git` | everybody (the backend checks the signature) | whether the pushed repository is a source |
-//! | `/openapi/v2` `/openapi/v3` | users with the right | the OpenAPI documents of all resources |
-//! | `/.well-known/openid-configuration` `/openid/v1/jwks` | users with the right | the keys that verify tokens ([`tokens`]) |
-//! | `/metrics` | users with the right | Prometheus text |
-//! | `/mainstay/v1/…` | users with a rule for the path | the data for `mainstay <verb>` ([`cli_routes`]) |
+//! | `/healthz` `/livez` `/readyz` `/version` | anyone | the server's liveness, readiness and version |
+//! | `/api` `/apis` and below, to the version | authorized users ([`authz`]) | the list of resources ([`discovery`]) |
+//! | `/api/V/…` `/apis/G/V/…` | authorized users | objects ([`resources`], whose docs list the integration points for other modules) |
+//! | `/apis/metrics.k8s.io/…` | authorized users | the current CPU and memory usage of nodes and pods ([`top`]) |
+//! | `/apis/G/V/…` of an APIService with a Service | authorized users | the response of that Service ([`aggregation`]) |
+//! | `POST /hooks/git` | anyone (the backend checks the signature) | whether the pushed repository is a source |
+//! | `/openapi/v2` `/openapi/v3` | authorized users | the OpenAPI documents of all resources |
+//! | `/.well-known/openid-configuration` `/openid/v1/jwks` | authorized users | the keys that verify tokens ([`tokens`]) |
+//! | `/metrics` | authorized users | Prometheus text |
+//! | `/mainstay/v1/…` | users with a rule for the path | the data for `mainstay <subcommand>` ([`cli_routes`]) |
 //! | `/mainstay/v1/changes` | users with a rule for the path | an event after each change ([`changes`]) |
-//! | `/mainstay/v1/terminal` | users who may run commands in the pod | a program's screen ([`terminal`]) |
-//! | `/ui/` | everybody | the files of the web page ([`ui`]) |
+//! | `/mainstay/v1/terminal` | users allowed to exec in the pod | a terminal screen ([`terminal`]) |
+//! | `/ui/` | anyone | the files of the web UI ([`ui`]) |
 //!
-//! Every request has limits: for its body ([`BODY_BYTES_MAX`]), for its time
-//! ([`REQUEST_SECONDS_MAX`], or the time that it asks for), and for the number of requests at once
-//! ([`REQUESTS_MAX`], [`STREAMS_MAX`]), which users share fairly ([`fairness`]). The audit log
-//! records requests if it is configured ([`audit`]).
+//! Every request has a body size limit ([`BODY_BYTES_MAX`]), a timeout ([`REQUEST_SECONDS_MAX`], or
+//! the one it specifies), and concurrency limits ([`REQUESTS_MAX`], [`STREAMS_MAX`]), which users
+//! share fairly ([`fairness`]). If configured, the audit log records requests ([`audit`]).
 
 mod admission;
 mod adopt;
@@ -94,7 +93,7 @@ pub use top::usage;
 
 pub(crate) use context::Api;
 
-/// Most bytes of a request's body. Git hosts send descriptions of whole pushes, of which the server
+/// Maximum size of a request body in bytes. Git hosts describe the whole push, of which the server
 /// needs only a small part. A body is read, but never parsed, before its signature is checked.
 pub const BODY_BYTES_MAX: usize = 2 << 20;
 

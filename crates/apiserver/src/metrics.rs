@@ -34,7 +34,7 @@ pub fn encode(samples: &[Sample]) -> Result<String, prometheus::Error> {
     text(&registry, samples)
 }
 
-/// The samples without those of the process, which are on another page.
+/// The samples without the process metrics, which are served at another endpoint.
 pub fn encode_only(samples: &[Sample]) -> Result<String, prometheus::Error> {
     text(&Registry::new(), samples)
 }
@@ -119,7 +119,8 @@ fn register(registry: &Registry, family: &[&Sample]) -> Result<(), prometheus::E
     }
 }
 
-/// `GET /metrics` with the samples that `source` gives at each scrape: the page of an agent.
+/// `GET /metrics` with the samples that `source` returns at each scrape: an agent's metrics
+/// endpoint.
 pub fn metrics_router(
     source: Arc<dyn Fn() -> BoxFuture<'static, Vec<Sample>> + Send + Sync>,
 ) -> Router {
@@ -167,7 +168,7 @@ pub(super) fn routes() -> Router<Api> {
         .route("/metrics/resource", get(of_machine))
 }
 
-/// A page of a kubelet, of the server's own machine.
+/// A kubelet endpoint for the server's own host.
 async fn of_machine(State(api): State<Api>, request: Request) -> Result<Response, Failure> {
     api.backend.own_page(request).await
 }

@@ -1,10 +1,10 @@
-//! The format of an answer, from the header `Accept`.
+//! Negotiates the response format from the `Accept` header.
 
 use axum::http::{HeaderMap, StatusCode, header};
 
 use super::Failure;
 
-/// The format of an answer.
+/// The format of a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Format {
     #[default]
@@ -12,21 +12,21 @@ pub(super) enum Format {
     Yaml,
 }
 
-/// The form in which an answer shows objects.
+/// How a response represents objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Form {
     /// Whole objects.
     #[default]
     Objects,
-    /// A table that the server makes, in `meta.k8s.io` of this version.
+    /// A server-side table, in this version of `meta.k8s.io`.
     Table(&'static str),
     /// Only the metadata of objects.
     Metadata,
 }
 
-/// The format and the form of an answer.
+/// The format and representation of a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct AnswerFormat {
+pub(super) struct ResponseFormat {
     pub(super) format: Format,
     pub(super) form: Form,
 }
@@ -101,10 +101,10 @@ pub(super) fn accepted(
     headers: &HeaderMap,
     list: bool,
     watch: bool,
-) -> Result<AnswerFormat, Failure> {
+) -> Result<ResponseFormat, Failure> {
     let accepted = accept(headers);
     if accepted.is_empty() {
-        return Ok(AnswerFormat::default());
+        return Ok(ResponseFormat::default());
     }
     let mut known = false;
     for entry in accepted.into_iter().map(AcceptEntry::parse) {
@@ -115,13 +115,13 @@ pub(super) fn accepted(
         if watch && format == Format::Yaml {
             continue;
         }
-        return Ok(AnswerFormat { format, form });
+        return Ok(ResponseFormat { format, form });
     }
     Err(refused(known, watch))
 }
 
-/// Refuses a client that accepts only tables or metadata: answers that are not stored objects have
-/// neither form.
+/// Rejects a client that accepts only tables or metadata: responses that are not stored objects
+/// have neither form.
 pub(super) fn whole(headers: &HeaderMap) -> Result<(), Failure> {
     let accepted = accept(headers);
     let takes = |text: &&str| {
@@ -184,7 +184,7 @@ mod tests {
 
     fn check(accept: &str, list: bool, watch: bool, expected: Expect) {
         let text = match accepted(&headers(accept), list, watch) {
-            Ok(AnswerFormat { format, form }) => format!("{format:?} {form:?}"),
+            Ok(ResponseFormat { format, form }) => format!("{format:?} {form:?}"),
             Err(failure) => format!("{}: {failure}", failure.code.as_u16()),
         };
         expected.assert_eq(&text);

@@ -1,4 +1,4 @@
-//! The attributes of a request, from its method, path and query, for access control, audit and
+//! The attributes of a request, from its method, path and query, for authorization, audit and
 //! metrics (kubernetes.io/docs/reference/access-authn-authz/authorization).
 
 use axum::http::Request;
@@ -11,7 +11,7 @@ pub struct RequestInfo {
     /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, `deletecollection`; the HTTP
     /// method in lower case for a path that is not a resource.
     pub verb: &'static str,
-    /// The path of the request.
+    /// The request path.
     pub path: String,
     /// The resource; `None` for `/version`, `/apis`, `/openapi/v3` and the like.
     pub resource: Option<ResourceInfo>,
@@ -49,8 +49,8 @@ impl ResourceInfo {
 /// Subresources of a namespace; any other word at their place is a resource in that namespace.
 const OF_NAMESPACE: [&str; 2] = ["status", "finalize"];
 
-/// The path of the web page's terminal. Who runs a program there needs the same right as for
-/// `kubectl exec`, and the audit log shows the same.
+/// The path of the web UI's terminal. It requires the same permission as `kubectl exec`, and is
+/// audited the same way.
 const TERMINAL: &str = "/mainstay/v1/terminal";
 
 impl RequestInfo {
@@ -148,14 +148,14 @@ fn verb(method: &str, resource: &ResourceInfo, query: &str, old_watch: bool) -> 
         "PATCH" => "patch",
         "DELETE" if collection => "deletecollection",
         "DELETE" => "delete",
-        "GET" | "HEAD" if old_watch || (collection && asks_to_watch(query)) => "watch",
+        "GET" | "HEAD" if old_watch || (collection && is_watch_query(query)) => "watch",
         "GET" | "HEAD" if collection => "list",
         "GET" | "HEAD" => "get",
         _ => plain_verb(method),
     }
 }
 
-fn asks_to_watch(query: &str) -> bool {
+fn is_watch_query(query: &str) -> bool {
     Query::parse(query).flag("watch").unwrap_or_default()
 }
 

@@ -1,5 +1,4 @@
-//! Reviews of tokens and of access, answered without storing anything (authentication.k8s.io and
-//! authorization.k8s.io).
+//! Token and access reviews, which store nothing (authentication.k8s.io and authorization.k8s.io).
 
 use admission::rbac;
 use axum::{
@@ -13,7 +12,7 @@ use k8s_openapi::api::{
     authorization::v1::{NonResourceAttributes, ResourceAttributes, SubjectAccessReviewSpec},
     rbac::v1::PolicyRule,
 };
-use kinds::ANSWERED;
+use kinds::SERVED_ONLY;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use state::View;
@@ -30,7 +29,7 @@ use crate::User;
 const AUTHENTICATION: &str = "authentication.k8s.io/v1";
 const AUTHORIZATION: &str = "authorization.k8s.io/v1";
 
-/// Answers a review of `authentication.k8s.io/v1`.
+/// Handles a review in `authentication.k8s.io/v1`.
 pub(super) async fn authentication(
     State(api): State<Api>,
     Path(plural): Path<String>,
@@ -46,7 +45,7 @@ pub(super) async fn authentication(
     Ok(answered(value, status))
 }
 
-/// Answers a review of `authorization.k8s.io/v1`.
+/// Handles a review in `authorization.k8s.io/v1`.
 pub(super) async fn authorization(
     State(api): State<Api>,
     Path(plural): Path<String>,
@@ -59,7 +58,7 @@ pub(super) async fn authorization(
     Ok(answered(value, status))
 }
 
-/// Answers a review of access in one namespace.
+/// Handles an access review in one namespace.
 pub(super) async fn local(
     State(api): State<Api>,
     Path((namespace, plural)): Path<(String, String)>,
@@ -88,7 +87,7 @@ fn read(
     namespaced: bool,
 ) -> Result<(&'static str, Value), Failure> {
     let group = api_version.trim_end_matches("/v1");
-    let found = ANSWERED
+    let found = SERVED_ONLY
         .iter()
         .find(|of| of.group == group && of.plural == plural && of.namespaced == namespaced);
     let kind = found.ok_or_else(Failure::no_resource)?.kind;
@@ -135,7 +134,7 @@ fn user_info(user: &User) -> Value {
     info
 }
 
-/// The answer to a review of access; a review that names no user is about `user`, who sent it.
+/// The result of an access review; a review that specifies no user is about `user`, who sent it.
 fn decided(view: &View, kind: &str, user: &User, value: &Value) -> Result<Value, Failure> {
     if kind == "SelfSubjectRulesReview" {
         let namespace = value["spec"]["namespace"].as_str().unwrap_or_default();

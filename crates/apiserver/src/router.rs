@@ -24,9 +24,10 @@ use crate::{
 };
 
 /// The routes of a server. The TLS listener puts a [`Peer`] into the extensions of each request
-/// whose client showed a certificate. Without a certificate or a token, only the open paths answer.
+/// whose client presented a certificate. Without a certificate or token, only the public paths are
+/// accessible.
 ///
-/// The answers with and without TLS are counted together.
+/// Responses with and without TLS are counted together.
 pub fn routers(backend: Arc<dyn Backend>) -> Routers {
     let (gate, shares) = (Arc::new(gate::Gate::default()), Arc::new(fairness::Shares::new()));
     let audit = backend.audit();
@@ -95,11 +96,11 @@ fn plain(api: Api) -> Router {
         .with_state(api)
 }
 
-/// Everything that is served over TLS: the API, which authenticates every request, and the routes
-/// of other crates, which authenticate requests themselves.
+/// Everything served over TLS: the API, which authenticates every request, and the routes of other
+/// crates, which do their own authentication.
 ///
-/// Requests for Kubernetes' own paths skip the routers, because routing takes as long as some of
-/// the answers.
+/// Requests for Kubernetes' own paths skip the routers, because routing takes as long as handling
+/// some of them.
 #[derive(Clone)]
 pub struct Front {
     guarded: Guards,
@@ -108,13 +109,13 @@ pub struct Front {
 }
 
 impl Front {
-    /// Serves the routes of another crate, too. Their paths must not begin with `/api`.
+    /// Adds the routes of another crate. Their paths must not start with `/api`.
     pub fn merge(self, routes: Router) -> Self {
         Self { others: self.others.merge(routes), ..self }
     }
 
-    /// As [`merge`](Self::merge), and audits the requests, with the [`Deed`](crate::Deed) that an
-    /// answer carries.
+    /// Like [`merge`](Self::merge), and also audits the requests, with the [`Deed`](crate::Deed)
+    /// attached to the response.
     pub fn merge_recorded(self, routes: Router) -> Self {
         let guarded = self.guarded.clone();
         let record = move |request: Request, next: Next| {
@@ -124,7 +125,7 @@ impl Front {
         self.merge(routes.route_layer(middleware::from_fn(record)))
     }
 
-    /// Answers a request.
+    /// Handles a request.
     pub fn answer(&self, request: Request) -> BoxFuture<'static, Response> {
         if let Some(refusal) = foreign::refusal(&request) {
             return std::future::ready(refusal.into_response()).boxed();
@@ -160,7 +161,7 @@ impl Service<Request> for Front {
 struct Guards(Arc<(Api, Router)>);
 
 impl Guards {
-    /// Answers a request, the outermost guard first.
+    /// Handles a request, outermost guard first.
     async fn answer(&self, mut request: Request) -> Response {
         let (api, routes) = &*self.0;
         let info = &Arc::new(RequestInfo::read(&request));

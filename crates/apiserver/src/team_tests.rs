@@ -1,4 +1,4 @@
-//! The verbs of the command line, for a user with rights in one namespace.
+//! The CLI subcommands, for a user with permissions in one namespace.
 
 use axum::{body::to_bytes, extract::Request};
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use testutil::Cluster;
 
 use crate::{Peer, routers, tests::Fake};
 
-/// The answer for jane, who reads workloads in `shop`. Both `shop` and `bank` have a Service
+/// The response for jane, who can read workloads in `shop`. Both `shop` and `bank` have a Service
 /// without endpoints.
 async fn get(path: &str) -> (u16, Value) {
     let mut cluster = Cluster::web();

@@ -33,7 +33,7 @@ use super::{
     metrics_router, routers, webhooks::WebhookCaller,
 };
 
-/// A backend that records its requests, and whose log is a State in memory.
+/// A backend that records its requests, with an in-memory State in place of the Raft log.
 pub(super) struct Fake {
     pub(super) views: watch::Sender<View>,
     requests: Mutex<Vec<String>>,
@@ -45,7 +45,7 @@ pub(super) struct Fake {
     pub(super) uncommitted: Mutex<Option<CommitFailure>>,
     audit: Audit,
     pub(super) token_key: TokenKey,
-    /// The agent of every node; without one, each answer is the same text.
+    /// The agent of every node; without one, every response is the same text.
     agent: Option<Router>,
     is_behind: bool,
     pub(super) catalog: Mutex<Arc<crate::Catalog>>,
@@ -116,7 +116,7 @@ impl Fake {
         Arc::new(Self { writes: Writes::Direct, audit, ..Self::of(cluster) })
     }
 
-    /// Applies commands as the log would.
+    /// Applies commands as the Raft log would.
     pub(super) fn apply(&self, commands: Vec<Command>) -> Vec<Outcome> {
         self.apply_as(state::LOG_VERSION, commands)
     }
@@ -131,7 +131,7 @@ impl Fake {
         outcomes
     }
 
-    /// Admits a commit that changes an object, or that no longer has the object.
+    /// Applies a commit that changes or removes an object.
     fn adopt(&self, key: &Key, object: Option<Value>) {
         let view = self.views.borrow().clone();
         let commit = CommitId::parse(&format!("{:040x}", self.random())).unwrap();
@@ -194,8 +194,8 @@ fn weighed(request: &Value) -> Value {
     })
 }
 
-/// The last word of a webhook's address says what it does: `weigh` (converts plums), `deny`,
-/// `count` (how often it was asked, in the data of a ConfigMap), or anything else for no answer.
+/// The last segment of a webhook's URL selects its behavior: `weigh` (converts plums), `deny`,
+/// `count` (stores the number of calls in a ConfigMap's data), or anything else for no response.
 impl WebhookCaller for Fake {
     fn call<'a>(
         &'a self,
@@ -547,14 +547,14 @@ async fn errors_are_kubernetes_status_objects() {
         answers += &format!("{} {}: {}\n", body["code"], body["reason"], body["message"]);
     }
     expect![[r#"
-        405 "MethodNotAllowed": "DELETE is not possible at /mainstay/v1/status"
+        405 "MethodNotAllowed": "method DELETE is not allowed for /mainstay/v1/status"
         404 "NotFound": "there is no revision \"nowhere\""
         422 "Invalid": "1 problem"
-        400 "BadRequest": "\"web\" does not name an object: write it as deployment/web or pod/web-1"
-        400 "BadRequest": "there is no kind \"gadget\"; known are namespace, customresourcedefinition, serviceaccount, limitrange, resourcequota, clusterrole, role, storageclass, runtimeclass, clustertrustbundle, priorityclass, configmap, secret, persistentvolume, clusterrolebinding, rolebinding, ingressclass, service, persistentvolumeclaim, networkpolicy, poddisruptionbudget, pod, replicaset, deployment, statefulset, daemonset, ingress, replicationcontroller, job, cronjob, node, componentstatus, endpoints, controllerrevision, lease, endpointslice, event, commit, gitsource, freeze, certificatesigningrequest, mutatingadmissionpolicy, mutatingadmissionpolicybinding, mutatingwebhookconfiguration, validatingadmissionpolicy, validatingadmissionpolicybinding, validatingwebhookconfiguration, apiservice, horizontalpodautoscaler, grpcroute, gateway, gatewayclass, httproute, referencegrant"
+        400 "BadRequest": "invalid object reference \"web\": use the form deployment/web or pod/web-1"
+        400 "BadRequest": "unknown kind \"gadget\"; known kinds: namespace, customresourcedefinition, serviceaccount, limitrange, resourcequota, clusterrole, role, storageclass, runtimeclass, clustertrustbundle, priorityclass, configmap, secret, persistentvolume, clusterrolebinding, rolebinding, ingressclass, service, persistentvolumeclaim, networkpolicy, poddisruptionbudget, pod, replicaset, deployment, statefulset, daemonset, ingress, replicationcontroller, job, cronjob, node, componentstatus, endpoints, controllerrevision, lease, endpointslice, event, commit, gitsource, freeze, certificatesigningrequest, mutatingadmissionpolicy, mutatingadmissionpolicybinding, mutatingwebhookconfiguration, validatingadmissionpolicy, validatingadmissionpolicybinding, validatingwebhookconfiguration, apiservice, horizontalpodautoscaler, grpcroute, gateway, gatewayclass, httproute, referencegrant"
         404 "NotFound": "Pod shop/none not found"
-        400 "BadRequest": "Service shop/web has no log: ask for a pod or a deployment"
-        400 "BadRequest": "Pod shop/web-1-0 has no container \"db\", only web"
+        400 "BadRequest": "Service shop/web has no logs: specify a pod or a deployment"
+        400 "BadRequest": "Pod shop/web-1-0 has no container \"db\"; choose one of: web"
         400 "BadRequest": "\"abc\" is not a full commit id"
     "#]].assert_eq(&answers);
     let (code, page) = send(&backend, request("GET", "/nowhere", Some(admin()))).await;
@@ -583,8 +583,7 @@ async fn cli_routes_return_report_data() {
     assert_eq!(*backend.requests.lock().unwrap(), ["rollback None by ada"]);
 }
 
-/// What must not happen: a log request that chooses a pod that is being deleted, although others
-/// run.
+/// A log request must not choose a terminating pod while others are running.
 #[tokio::test]
 async fn logs_skip_terminating_pods() {
     let mut cluster = Cluster::web();
@@ -630,8 +629,8 @@ async fn git_webhook_requires_a_signature_and_limits_body_size() {
     assert_eq!(*backend.requests.lock().unwrap(), ["hook of 10 bytes", "hook of 10 bytes"]);
 }
 
-/// What must not happen: a server that reads and verifies thousands of hooks of one sender, or that
-/// refuses the hooks of others because of them.
+/// The server must not read and verify thousands of webhooks from one sender, or reject other
+/// senders because of them.
 #[tokio::test]
 async fn git_webhooks_are_rate_limited_per_client_with_retry_after() {
     let backend = Fake::new(&Cluster::web());
@@ -733,7 +732,7 @@ async fn metrics_are_prometheus_text_that_promtool_accepts() {
     promtool(&["check", "metrics"], &text);
 }
 
-/// What must not happen: the same series on two paths, which a scraper of both would count twice.
+/// The same series must not appear on two paths: scraping both would count it twice.
 #[tokio::test]
 async fn flux_and_argo_cd_metrics_are_served_only_on_their_own_paths() {
     let backend = Fake::new(&Cluster::web());
@@ -795,7 +794,7 @@ fn a_histogram_shows_its_buckets_sum_and_count() {
     }
 }
 
-/// The metrics on the plain port include the answers of the TLS port.
+/// The metrics on the plaintext port include the responses of the TLS port.
 #[tokio::test]
 async fn plain_port_metrics_include_tls_port_requests() {
     let api = routers(Fake::new(&Cluster::web()));

@@ -1,9 +1,9 @@
-//! The current CPU and memory use of nodes and pods: `metrics.k8s.io`, for `kubectl top`.
+//! The current CPU and memory usage of nodes and pods: `metrics.k8s.io`, for `kubectl top`.
 //!
-//! In: the View, and the answers of agents. Out: lists and single objects, in the form of
-//! metrics-server (github.com/kubernetes/metrics, v1beta1). Nothing is stored: each request asks
-//! the nodes that it concerns, at most [`NODES_TOGETHER`] at once. A node that does not answer is
-//! left out, as in metrics-server.
+//! In: the View and agent responses. Out: lists and single objects in metrics-server's format
+//! (github.com/kubernetes/metrics, v1beta1). Nothing is stored: each request queries the relevant
+//! nodes, at most [`NODES_TOGETHER`] concurrently. A node that does not respond is omitted, as in
+//! metrics-server.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,11 +33,11 @@ use super::{Api, Backend, Failure, failure::Details, query::Query};
 /// The group and version.
 const GROUP: &str = "metrics.k8s.io";
 
-/// Most nodes that are asked at the same time.
+/// Maximum number of nodes queried concurrently.
 const NODES_TOGETHER: usize = 16;
 
-/// Most bytes of a node's answer: 110 pods have some 30 KiB.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of a node's response in bytes: 110 pods take about 30 KiB.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The routes below `/apis/metrics.k8s.io/v1beta1`.
 pub(super) fn routes() -> Router<Api> {
@@ -157,7 +157,7 @@ async fn ask(api: &Api, nodes: BTreeSet<NodeName>) -> BTreeMap<NodeName, NodeUsa
     usage(api.backend.as_ref(), nodes).await
 }
 
-/// The usage of these nodes and their containers; nodes that do not answer are left out.
+/// The usage of these nodes and their containers; nodes that do not respond are omitted.
 pub async fn usage(
     backend: &dyn Backend,
     nodes: BTreeSet<NodeName>,
@@ -168,7 +168,7 @@ pub async fn usage(
         if response.status() != StatusCode::OK {
             return None;
         }
-        let bytes = to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.ok()?;
+        let bytes = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await.ok()?;
         Some((node, serde_json::from_slice(&bytes).ok()?))
     };
     let answers = stream::iter(nodes.into_iter().map(one)).buffer_unordered(NODES_TOGETHER);
@@ -233,7 +233,7 @@ fn list<T: Serialize>(kind: &str, items: Vec<T>) -> Response {
 }
 
 fn answer<T: Serialize>(value: &T) -> Response {
-    // The conversion to a `Value` sorts the fields as in every other answer.
+    // Converting to a `Value` sorts the fields, as in every other response.
     let mut response = Response::new(Body::from(format!("{}\n", json!(value))));
     let json = axum::http::HeaderValue::from_static("application/json");
     response.headers_mut().insert(axum::http::header::CONTENT_TYPE, json);

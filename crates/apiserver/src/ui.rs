@@ -1,5 +1,5 @@
-//! The web page, at `/ui/`. Its files hold no data, so they need no user: the page asks the API as
-//! the user who opened it.
+//! The web UI, at `/ui/`. Its files contain no data, so they need no authentication: the UI calls
+//! the API as the user who opened it.
 
 use axum::{
     Router,
@@ -11,13 +11,13 @@ use axum::{
 
 use super::{Failure, gzip};
 
-/// The page loads and asks nothing but its own server, no other page may contain it, and no markup
-/// that a manifest might smuggle in can lead its forms and links elsewhere.
+/// The UI only loads from and connects to its own server, cannot be framed, and markup injected
+/// through a manifest cannot redirect its forms and links.
 const POLICY: &str =
     "default-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
 
-/// The headers of each file. A browser asks again whether its copy is still good, because the next
-/// server may be of another version.
+/// The headers of each file. Browsers revalidate their cached copy, because the next server may run
+/// a different version.
 const HEADERS: [(HeaderName, &str); 5] = [
     (header::CACHE_CONTROL, "no-cache"),
     (header::CONTENT_SECURITY_POLICY, POLICY),
@@ -28,7 +28,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
 
 pub(super) fn routes() -> Router {
     Router::new()
-        // Relative, so that the page can stand behind a proxy that adds a path.
+        // Relative, so that the UI works behind a proxy that adds a path prefix.
         .route("/ui", get(|| async { Redirect::temporary("ui/") }))
         .route("/ui/", get(|headers: HeaderMap| async move { file("", &headers) }))
         .route("/ui/{*path}", get(below))
@@ -40,7 +40,8 @@ async fn below(Path(path): Path<String>, headers: HeaderMap) -> Response {
 
 fn file(path: &str, asked_with: &HeaderMap) -> Response {
     let Some(file) = webui::file(path) else {
-        return Failure::not_found(format!("the page has no file {path:?}")).into_response();
+        return Failure::not_found(format!("file {path:?} not found in the web UI"))
+            .into_response();
     };
     // Weak, because both forms of the file have the same tag (RFC 9110 §8.8.1).
     let etag = format!("W/{}", file.etag);

@@ -1,5 +1,5 @@
-//! Checks a parsed rule: every name, field and function must exist, and every call must fit the
-//! types of its arguments.
+//! Type-checks a parsed rule: every name, field and function must exist, and every call must match
+//! the types of its arguments.
 
 use super::{
     Scope,
@@ -9,20 +9,20 @@ use super::{
     types::Type,
 };
 
-/// Names that mean a type.
+/// Names that denote a type.
 const TYPES: [&str; 9] = ["bool", "bytes", "double", "dyn", "int", "list", "map", "string", "uint"];
 
 /// The type of an operation of a JSON patch (RFC 6902), and its fields.
 const JSON_PATCH: &str = "JSONPatch";
 const PATCH_FIELDS: [&str; 4] = ["from", "op", "path", "value"];
-/// Types whose objects a rule can make, if its scope declares them.
+/// Types that a rule can construct, if its scope declares them.
 const MESSAGES: [&str; 2] = [JSON_PATCH, "Object"];
 
-/// Most literal patterns in one rule: compiling each may take milliseconds.
+/// Maximum number of literal patterns in one rule: compiling each may take milliseconds.
 const PATTERNS_MAX: usize = 64;
 
-/// Finds the type of an expression and its mistakes. Also replaces `variables.x` by the full name
-/// of the variable, and compiles the patterns.
+/// Infers the type of an expression and reports its errors. Also replaces `variables.x` with the
+/// full name of the variable, and compiles the patterns.
 pub(super) fn check(expr: &mut Expr, scope: &Scope) -> Result<Type, Vec<Wrong>> {
     let mut checker = Checker { scope, locals: Vec::new(), wrong: Vec::new(), patterns: 0 };
     let type_ = checker.type_of(expr);
@@ -268,8 +268,8 @@ impl Checker<'_> {
         type_
     }
 
-    /// Compiles a literal pattern, so that a mistake is reported now, and evaluations do not
-    /// compile the pattern again.
+    /// Compiles a literal pattern, so that errors are reported at check time and evaluations do not
+    /// recompile it.
     fn read_pattern(&mut self, call: &mut Call) {
         let index = if call.of.is_some() { 0 } else { 1 };
         let Some(arg) = call.args.get(index) else { return };

@@ -237,7 +237,7 @@ impl<'a> Evaluation<'a, '_> {
         let mut values = Vec::with_capacity(call.args.len() + 1);
         for arg in call.of.iter().map(|of| &**of).chain(&call.args) {
             let value = self.value(arg)?;
-            // A function may read the whole text, so the cost covers all of it.
+            // A function may read the whole string, so the cost covers all of it.
             if let Value::Text(text) = &value {
                 self.meter.spend_bytes(text.len())?;
             }
@@ -376,7 +376,7 @@ impl<'a> Evaluation<'a, '_> {
         })
     }
 
-    /// One turn of a loop; `None` for an item that the filter leaves out.
+    /// One iteration of a loop; `None` for an item that the filter excludes.
     fn turn(&mut self, over: &'a Loop) -> Result<Option<Value<'a>>, Failure> {
         if let Some(filter) = &over.filter
             && !self.truth(filter)?

@@ -1,12 +1,12 @@
-//! Splits the text of a rule into words.
+//! Splits the text of a rule into tokens.
 
-/// One word of a rule.
+/// One token of a rule.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Token {
     Name(String),
-    /// A name between back quotes, which may be any field.
+    /// A name in backticks, which may be any field.
     Quoted(String),
-    /// The number without a sign; a minus is a separate word.
+    /// An unsigned number; a minus is a separate token.
     Int(u64),
     Uint(u64),
     Double(f64),
@@ -16,7 +16,7 @@ pub(super) enum Token {
     End,
 }
 
-/// The mistake in a text, and its first byte.
+/// An error in the source text, and its byte offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Wrong {
     pub(super) at: usize,
@@ -48,13 +48,13 @@ pub(super) const RESERVED: [&str; 15] = [
     "var",
 ];
 
-/// Longer signs come first, so that `<=` is not read as `<`.
+/// Longer symbols come first, so that `<=` is not read as `<`.
 const SIGNS: [&str; 26] = [
     "&&", "||", "==", "!=", "<=", ">=", ".?", "[?", "<", ">", "+", "-", "*", "/", "%", "!", "?",
     ":", ".", ",", "(", ")", "[", "]", "{", "}",
 ];
 
-/// All tokens of a text, each with its first byte; the last one is [`Token::End`].
+/// All tokens of a text, each with its byte offset; the last one is [`Token::End`].
 pub(super) fn tokens(text: &str) -> Result<Vec<(usize, Token)>, Wrong> {
     let mut reader = Reader { text, at: 0 };
     let mut tokens = Vec::new();
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
         Err(Wrong::new(self.at, what))
     }
 
-    /// Skips blanks and comments.
+    /// Skips whitespace and comments.
     fn skip(&mut self) {
         loop {
             let rest = self.rest();
@@ -178,7 +178,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a text or bytes literal with this prefix (`r`, `b`) and quote.
+    /// Reads a string or bytes literal with this prefix (`r`, `b`) and quote.
     fn literal(&mut self, prefix: &str, quote: &str) -> Result<Token, Wrong> {
         let start = self.at;
         let is_raw = prefix.contains(['r', 'R']);

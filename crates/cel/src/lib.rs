@@ -1,12 +1,12 @@
-//! Rules in CEL, the language in which Kubernetes users write conditions for objects
-//! (kubernetes.io/docs/reference/using-api/cel): for custom objects and in admission policies.
+//! CEL, the expression language of Kubernetes (kubernetes.io/docs/reference/using-api/cel), for
+//! custom resource validation rules and admission policies.
 //!
-//! In: the text of a rule, and the names that it may use, with their types ([`Scope`]). Out: a
-//! [`Rule`], which is parsed and checked once, or the mistakes in the text, with Kubernetes'
-//! messages. A rule runs on given values, and each step has a cost ([`Meter`]). Called by the
-//! validation of custom objects, and by `admission`. Never here: the choice of the objects that a
-//! rule applies to. No text and no value can cause a panic, a long run, or a recursion deeper than
-//! [`DEPTH_MAX`] (docs/adr/0036-rules.md).
+//! Input: the text of a rule, and the names that it may use, with their types ([`Scope`]). Output:
+//! a [`Rule`], which is parsed and checked once, or the errors in the text, with Kubernetes'
+//! messages. A rule runs on given values, and each step has a cost ([`Meter`]). Called by custom
+//! resource validation and by `admission`. Not here: selecting the objects that a rule applies
+//! to. No text or value can cause a panic, a long run, or recursion deeper than [`DEPTH_MAX`]
+//! (docs/adr/0036-rules.md).
 
 mod check;
 mod eval;
@@ -32,5 +32,5 @@ pub use scope::{Bindings, Scope};
 pub use types::Type;
 pub use value::Value;
 
-/// Greatest depth of an expression, which limits the use of the stack.
+/// Maximum depth of an expression, which bounds stack usage.
 pub(crate) const DEPTH_MAX: usize = 96;

@@ -2,10 +2,10 @@
 
 use crate::{Failure, value::Value};
 
-/// Highest cost of one rule on one value: about 100 ms in the worst case. Kubernetes' own limit.
+/// Maximum cost of one rule on one value: about 100 ms in the worst case. Same as in Kubernetes.
 pub const RULE_COST_MAX: u64 = 1_000_000;
 
-/// Highest cost of all rules on one object. Kubernetes' own limit.
+/// Maximum cost of all rules on one object. Same as in Kubernetes.
 pub const OBJECT_COST_MAX: u64 = 10_000_000;
 
 /// Counts the cost of an evaluation.

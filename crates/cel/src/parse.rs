@@ -1,4 +1,4 @@
-//! Builds the syntax tree of a rule from its words, by the grammar of CEL
+//! Builds the syntax tree of a rule from its tokens, following the CEL grammar
 //! (github.com/google/cel-spec, doc/langdef.md).
 //!
 //! CEL's macros (`has`, `all`, `map`, `cel.bind` and so on) have their own nodes. The depth of a
@@ -41,7 +41,7 @@ pub(super) fn parse(text: &str) -> Parsed {
 struct Parser {
     tokens: Vec<(usize, Token)>,
     next: usize,
-    /// The number of expressions that enclose the present one.
+    /// The number of expressions that enclose the current one.
     depth: usize,
 }
 
@@ -72,7 +72,7 @@ impl Parser {
         matches!(self.peek(), Token::Sign(own) if *own == sign)
     }
 
-    /// Skips a sign if it is the next word, and returns its position.
+    /// Consumes a symbol if it is the next token, and returns its position.
     fn take(&mut self, sign: &str) -> Option<usize> {
         let at = self.at();
         self.is(sign).then(|| {
@@ -267,7 +267,7 @@ impl Parser {
         Ok(name)
     }
 
-    /// Parses expressions between commas, up to the closing sign.
+    /// Parses comma-separated expressions up to the closing delimiter.
     fn list(&mut self, end: &str) -> Result<Vec<Expr>, Wrong> {
         let mut list = Vec::new();
         while self.take(end).is_none() {
@@ -365,7 +365,7 @@ impl Parser {
         node(at, Node::Map(entries))
     }
 
-    /// Makes the node of a call, of a macro, or of a function with a namespace.
+    /// Creates the node for a call, a macro or a namespaced function.
     fn call(&mut self, at: usize, of: Option<Expr>, name: String, mut args: Vec<Expr>) -> Parsed {
         let Some(of) = of else {
             if name == "has" && args.len() == 1 {
@@ -415,7 +415,7 @@ impl Parser {
     ) -> Parsed {
         let filtered = args.len() == names + 2;
         let Some(body) = args.pop() else {
-            return Err(Wrong::new(at, "a macro needs an expression"));
+            return Err(Wrong::new(at, "macro requires an expression"));
         };
         let filter = if filtered { args.pop() } else { None };
         let name = plain_name(&args[0])?;

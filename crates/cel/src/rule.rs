@@ -5,7 +5,7 @@ use crate::{
     value::Value,
 };
 
-/// Longest text of a rule, in bytes. Rules that people write are shorter than 4 KiB.
+/// Maximum length of a rule, in bytes. Hand-written rules are shorter than 4 KiB.
 pub(crate) const TEXT_BYTES_MAX: usize = 32 << 10;
 
 /// A rule that was parsed and checked.
@@ -16,7 +16,7 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// Parses and checks a rule; the error has every mistake with its position.
+    /// Parses and checks a rule; the error lists every problem with its position.
     pub fn compile(text: &str, scope: &Scope) -> Result<Self, String> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(format!("ERROR: <input>:1:1: longer than {TEXT_BYTES_MAX} bytes"));
@@ -50,7 +50,7 @@ impl Rule {
         eval::evaluate(&self.expr, bindings, meter)
     }
 
-    /// As [`Rule::run`], for a rule with the result true or false.
+    /// As [`Rule::run`], for a rule that returns a boolean.
     pub fn holds<'a>(
         &'a self,
         bindings: &Bindings<'a>,
@@ -62,7 +62,7 @@ impl Rule {
         }
     }
 
-    /// As [`Rule::run`], for a rule whose result is a text.
+    /// As [`Rule::run`], for a rule that returns a string.
     pub fn text<'a>(
         &'a self,
         bindings: &Bindings<'a>,
@@ -75,7 +75,7 @@ impl Rule {
     }
 }
 
-/// The mistakes, each with its line and a mark below its position.
+/// Formats the errors, each with its line and a marker below its position.
 fn description(text: &str, wrong: &[Wrong]) -> String {
     let each = wrong.iter().map(|Wrong { at, what }| {
         let before = text.get(..*at).unwrap_or(text);

@@ -67,7 +67,7 @@ fn operators_work_as_in_kubernetes() {
     ]);
 }
 
-/// Mutating policies make objects of types that only their scope declares.
+/// Mutating policies construct objects of types that only their scope declares.
 #[test]
 fn typed_objects_become_json() {
     let mut scope = scope();
@@ -189,7 +189,7 @@ fn typed() -> Scope {
     scope
 }
 
-/// A rule that cannot work is refused when it is written, with the position.
+/// An invalid rule is rejected when it is written, with the position of the error.
 #[test]
 fn compile_errors_include_their_position() {
     let error_of = |text: &str| Rule::compile(text, &typed()).map(drop).unwrap_err();
@@ -236,7 +236,7 @@ fn compile_errors_include_their_position() {
     }
 }
 
-/// Deeply nested texts are refused before they exhaust the stack.
+/// Deeply nested expressions are rejected before they exhaust the stack.
 #[test]
 fn deeply_nested_or_oversized_expressions_are_rejected() {
     let many = |text: &str| text.repeat(16_000);

@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 
 use super::Failure;
 
-/// Longest text that is parsed as a time or a duration; a longer text is refused.
+/// Maximum length of a timestamp or duration string; longer strings are rejected.
 const TEXT_BYTES_MAX: usize = 128;
 
 /// Parses a time; a date means the beginning of that day.

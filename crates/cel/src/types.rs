@@ -21,11 +21,11 @@ pub enum Type {
     Uint,
     /// A floating-point number.
     Double,
-    /// A text.
+    /// A string.
     Text,
     /// Bytes.
     Bytes,
-    /// A time.
+    /// A timestamp.
     Time,
     /// A duration.
     Duration,
@@ -41,7 +41,7 @@ pub enum Type {
     Meta,
     /// A list whose items have the same type.
     List(Arc<Type>),
-    /// A map whose values have the same type; its keys are texts or other values.
+    /// A map whose values have the same type; its keys are strings or other values.
     Map(Arc<Type>),
     /// A map with known fields.
     Object(Arc<Fields>),
@@ -203,7 +203,7 @@ impl Fields {
         self.0.insert(escaped(key), Field { key: key.to_owned(), type_ });
     }
 
-    /// The field with this name in rules: its escaped name, or its own name between back quotes.
+    /// The field with this name in rules: its escaped name, or its original name in backticks.
     pub(super) fn get(&self, name: &str) -> Option<&Field> {
         self.0.get(name).or_else(|| self.0.get(&escaped(name)).filter(|field| field.key == name))
     }

@@ -26,7 +26,7 @@ pub enum Value<'a> {
     Uint(u64),
     /// A floating-point number.
     Double(f64),
-    /// A text.
+    /// A string.
     Text(Text<'a>),
     /// Bytes.
     Bytes(Rc<[u8]>),
@@ -36,7 +36,7 @@ pub enum Value<'a> {
     Map(Map<'a>),
     /// A value that may be absent.
     Optional(Option<Rc<Value<'a>>>),
-    /// A time.
+    /// A timestamp.
     Time(Timestamp),
     /// A duration.
     Duration(SignedDuration),
@@ -52,7 +52,7 @@ pub enum Value<'a> {
     Type(&'static str),
 }
 
-/// A text from stored JSON, or a result. A copy costs nothing, even for a long text.
+/// A string from stored JSON, or a computed one. Cloning is cheap, even for a long string.
 #[derive(Clone, Debug)]
 pub enum Text<'a> {
     Stored(&'a str),
@@ -204,7 +204,7 @@ impl<'a> Value<'a> {
         Self::Text(Text::Own(text.into()))
     }
 
-    /// A text that is borrowed from stored JSON or from a rule.
+    /// A string borrowed from stored JSON or from a rule.
     pub fn stored(text: &'a str) -> Self {
         Self::Text(Text::Stored(text))
     }
@@ -261,7 +261,7 @@ impl<'a> Value<'a> {
         })
     }
 
-    /// The value as JSON, for objects that a rule makes.
+    /// The value as JSON, for objects that a rule constructs.
     pub fn to_json(&self, meter: &mut Meter) -> Result<Json, Failure> {
         meter.spend(1)?;
         Ok(match self {
@@ -278,7 +278,7 @@ impl<'a> Value<'a> {
                 let mut fields = JsonMap::new();
                 for (key, value) in map.entries()? {
                     let Self::Text(key) = key else {
-                        return Err(Failure::other("the key of a map must be a string"));
+                        return Err(Failure::other("map keys must be strings"));
                     };
                     meter.spend_bytes(key.len())?;
                     fields.insert((*key).to_owned(), value.to_json(meter)?);

@@ -21,47 +21,45 @@ const DNS_PORT: u16 = 53;
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct AgentConfig {
-    /// The name of the node; the machine's host name when absent.
+    /// Name of the node. Defaults to the hostname.
     pub node: Option<String>,
-    /// The servers that the agent dials, `host:port`; one of them is enough.
+    /// Servers that the agent connects to, as `host:port`. One is enough.
     pub servers: Vec<String>,
-    /// The address of the node; when absent, the address from which the node reaches the first
-    /// server.
+    /// IP address of the node. Defaults to the source address used to reach the first server.
     pub address: Option<std::net::IpAddr>,
-    /// The path of Docker's socket; `/var/run/docker.sock` when absent.
+    /// Path of the Docker socket. Defaults to `/var/run/docker.sock`.
     pub docker: Option<PathBuf>,
-    /// Name of the bridge and of the Docker network of the node's pods.
+    /// Name of the bridge and the Docker network for the node's pods.
     pub bridge: String,
-    /// Address and port of `/metrics` over plain HTTP; only counters and states.
+    /// Address and port that serve `/metrics` over plain HTTP. Exposes only counters and states.
     pub metrics: SocketAddr,
-    /// Address and port on which the agent serves logs to the servers, with TLS certificates on
-    /// both sides.
+    /// Address and port on which the agent serves logs to the servers, with mutual TLS.
     pub listen: SocketAddr,
-    /// Labels that the agent gives its node.
+    /// Labels that the agent sets on its node.
     pub labels: std::collections::BTreeMap<String, String>,
-    /// The domain of Service names.
+    /// DNS domain for Services.
     pub cluster_domain: String,
-    /// Resolvers for names outside the cluster, such as `10.0.0.53` or, with another port than 53,
-    /// `10.0.0.53:5353`; those of `/etc/resolv.conf` when absent.
+    /// DNS resolvers for names outside the cluster, such as `10.0.0.53`, or `10.0.0.53:5353` for a
+    /// port other than 53. Defaults to the resolvers in `/etc/resolv.conf`.
     pub upstream_resolvers: Option<Vec<ResolverAddress>>,
-    /// Resolvers for the names of single domains and all names below them. The longest domain
-    /// counts.
+    /// DNS resolvers for specific domains and their subdomains. The longest matching domain takes
+    /// precedence.
     pub stub_domains: std::collections::BTreeMap<String, Vec<ResolverAddress>>,
-    /// How the pods of this node reach other nodes.
+    /// Pod networking between this node and other nodes.
     pub network: NodeNetworkConfig,
-    /// The ports on which the node answers for Ingresses.
+    /// Ports on which the node serves Ingresses.
     pub ingress: IngressConfig,
-    /// Folder with files of pods that the node runs by itself, with or without servers; none when
-    /// absent.
+    /// Directory of static pod manifests, which the node runs with or without servers. Disabled by
+    /// default.
     pub static_pods: Option<PathBuf>,
-    /// When pods leave a node that runs out of memory, disk or process ids.
+    /// Eviction of pods when the node runs low on memory, disk space or process IDs.
     pub eviction: EvictionConfig,
-    /// When images leave the node's disk.
+    /// Image garbage collection.
     pub images: ImagesConfig,
-    /// How long the node keeps the data of deleted claims.
+    /// How long the node retains the data of deleted PVCs.
     pub volumes: VolumesConfig,
-    /// In which order pods end, and how long they may take, when systemd shuts the machine down.
-    /// Empty: they stop with Docker, and start again with the machine.
+    /// Order and grace periods for terminating pods when systemd shuts down the host. If empty,
+    /// pods stop with Docker and restart when the host boots.
     pub shutdown: Vec<ShutdownGroup>,
 }
 
@@ -90,42 +88,44 @@ impl From<ResolverAddress> for String {
     }
 }
 
-/// Pods that end together when the machine shuts down; the groups of lower priority end first.
+/// A group of pods that are terminated together at host shutdown. Lower-priority groups are
+/// terminated first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ShutdownGroup {
-    /// The lowest priority of the group's pods.
+    /// Lowest pod priority in the group.
     pub priority: i32,
-    /// How long they may take.
+    /// Grace period for the group, in seconds.
     pub seconds: u64,
 }
 
-/// When pods leave a node that runs out of something. Resources have Kubernetes' names:
+/// Eviction of pods when a node runs low on a resource. Signals use the Kubernetes names:
 /// `memory.available`, `nodefs.available`, `nodefs.inodesFree`, `imagefs.available`,
 /// `imagefs.inodesFree`, `pid.available`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct EvictionConfig {
-    /// How little of each resource may be left before a pod ends at once, as an amount or a
-    /// percentage. What is not named has Kubernetes' default (`memory.available: 100Mi`,
+    /// Hard eviction thresholds, as a quantity or a percentage: below these, pods are evicted
+    /// immediately. Omitted signals use the Kubernetes defaults (`memory.available: 100Mi`,
     /// `nodefs.available: 10%`, `nodefs.inodesFree: 5%`, `imagefs.available: 15%`,
-    /// `imagefs.inodesFree: 5%`); `0%` turns it off.
+    /// `imagefs.inodesFree: 5%`). `0%` disables a threshold.
     pub hard: std::collections::BTreeMap<String, String>,
-    /// How little may be left for some time before a pod ends.
+    /// Soft eviction thresholds: pods are evicted when a resource stays below one for the given
+    /// time.
     pub soft: std::collections::BTreeMap<String, SoftThreshold>,
-    /// The longest that a pod may take to stop when a soft threshold ends it.
+    /// Maximum termination grace period for a pod evicted by a soft threshold.
     pub soft_pod_grace_seconds: u64,
-    /// How long the node says that it runs out after it no longer does.
+    /// How long the node keeps reporting a pressure condition after the pressure has ended.
     pub pressure_transition_seconds: u64,
 }
 
-/// How little of a resource may be left for some time.
+/// A soft eviction threshold and its grace period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SoftThreshold {
-    /// An amount or a percentage.
+    /// Minimum available amount, as a quantity or a percentage.
     pub left: String,
-    /// For how long.
+    /// Seconds that the resource may stay below the threshold.
     pub seconds: u64,
 }
 
@@ -140,20 +140,20 @@ impl Default for EvictionConfig {
     }
 }
 
-/// When images leave the node's disk: those that the agent pulled and no pod uses.
+/// Garbage collection of images that the agent pulled and no pod uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ImagesConfig {
-    /// How full the disk may get, in per cent, before images go.
+    /// Disk usage, in percent, above which images are removed.
     pub high_percent: u64,
-    /// How full the disk is afterwards, as far as unused images allow.
+    /// Target disk usage, in percent, after garbage collection, if enough images are unused.
     pub low_percent: u64,
-    /// How old an image must be to go.
+    /// Minimum age of an image before it can be removed.
     pub age_seconds_min: u64,
-    /// How long an image may be unused, however much room there is; for ever when absent.
+    /// Maximum time that an image may stay unused, regardless of disk usage. Defaults to no limit.
     pub unused_seconds_max: Option<u64>,
-    /// Whether images go that the agent did not pull: those that people and other programs of this
-    /// machine have in Docker, too.
+    /// Whether to also remove images that the agent did not pull, such as those of other Docker
+    /// users on this host.
     pub include_foreign: bool,
 }
 
@@ -169,11 +169,11 @@ impl Default for ImagesConfig {
     }
 }
 
-/// How long a node keeps the data of deleted claims.
+/// How long a node retains the data of deleted PVCs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct VolumesConfig {
-    /// How long deleted data stay in the trash; the oldest are erased earlier when the disk is
+    /// How long deleted data stays in the trash. The oldest data is erased earlier if the disk is
     /// nearly full.
     pub trash_seconds: u32,
 }
@@ -184,62 +184,63 @@ impl Default for VolumesConfig {
     }
 }
 
-/// How the pods of a node reach other nodes.
+/// Pod networking between a node and other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct NodeNetworkConfig {
-    /// Whether packets to the pods of other nodes go through a tunnel (VXLAN, UDP port 9347).
+    /// Whether traffic to pods on other nodes uses a tunnel (VXLAN, UDP port 9347).
     pub tunnel: TunnelUse,
-    /// The part of the kernel that leads clients to the endpoints of Services. Restart the agent
-    /// after a change.
+    /// Kernel backend that routes Service traffic to endpoints. Restart the agent after changing
+    /// it.
     pub proxy: ProxyMode,
-    /// Whether pods' packets to and from other nodes are encrypted (WireGuard, UDP ports 9349 and
-    /// 9350). Between two nodes they are as soon as one of the two has this setting; a node that
-    /// cannot encrypt is then not reached.
+    /// Whether pod traffic to and from other nodes is encrypted (WireGuard, UDP ports 9349 and
+    /// 9350). Traffic between two nodes is encrypted if either enables this; a node that cannot
+    /// encrypt is then unreachable.
     pub encryption: bool,
 }
 
-/// The part of the kernel that leads clients to the endpoints of Services.
+/// Kernel backend that routes Service traffic to endpoints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ProxyMode {
-    /// Chains of iptables.
+    /// iptables chains.
     #[default]
     Iptables,
-    /// Maps of nftables, which stay fast with thousands of Services; needs the program `nft`.
+    /// nftables maps, which stay fast with thousands of Services. Requires the `nft` binary.
     Nftables,
 }
 
-/// Whether packets to the pods of other nodes go through a tunnel.
+/// Whether traffic to pods on other nodes uses a tunnel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum TunnelUse {
-    /// To the nodes that drop packets with pods' addresses on their way, as most clouds do.
+    /// Tunnel only to nodes where the network drops packets with pod addresses, as most clouds do.
     #[default]
     Auto,
-    /// To all nodes.
+    /// Tunnel to all nodes.
     Always,
-    /// To no node.
+    /// Never tunnel.
     Never,
 }
 
-/// The ports on which a node answers for Ingresses.
+/// Ports on which a node serves Ingresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct IngressConfig {
-    /// Whether the node answers for Ingresses.
+    /// Whether the node serves Ingresses.
     pub enabled: bool,
     /// Address and port for HTTP.
     pub http: SocketAddr,
     /// Address and port for HTTPS.
     pub https: SocketAddr,
     /// Addresses and ranges of load balancers whose `X-Forwarded-For`, `-Proto`, `-Host` and
-    /// `-Port` are believed.
+    /// `-Port` headers are trusted.
     pub trusted_proxies: Vec<String>,
-    /// Whether the trusted proxies begin each connection with the PROXY protocol, version 1 or 2.
+    /// Whether the trusted proxies start each connection with a PROXY protocol header (version 1 or
+    /// 2).
     pub proxy_protocol: bool,
-    /// The `max-age` of `Strict-Transport-Security` in answers of Ingresses over HTTPS, in seconds;
-    /// 0 sends no such header.
+    /// The `max-age` of the `Strict-Transport-Security` header in HTTPS responses from Ingresses,
+    /// in seconds. 0 omits the header.
     pub hsts_seconds: u64,
 }
 
@@ -248,13 +249,14 @@ impl IngressConfig {
     pub fn trusted_ranges(&self) -> Result<Vec<kinds::Network>, String> {
         if self.proxy_protocol && self.trusted_proxies.is_empty() {
             return Err(
-                "ingress.proxyProtocol: list the load balancers in ingress.trustedProxies".into()
+                "ingress.proxyProtocol: requires ingress.trustedProxies; list the load balancers there".into()
             );
         }
         let range = |text: &String| {
             kinds::Network::parse(text).ok_or_else(|| {
                 format!(
-                    "ingress.trustedProxies: {text:?}: write an address, or a range like 10.0.0.0/8"
+                    "ingress.trustedProxies: invalid value {text:?}; use an address or a CIDR range such as \
+                     10.0.0.0/8"
                 )
             })
         };
@@ -277,8 +279,8 @@ impl Default for IngressConfig {
 }
 
 impl AgentConfig {
-    /// The text of the agent's own copy. Fields that an earlier release would refuse are left out
-    /// while they have their default, so that the node can go back to that release.
+    /// Serializes the agent's stored copy. Fields that an earlier release would reject are omitted
+    /// while they have their default value, so that the node can be downgraded.
     pub fn to_stored_yaml(&self) -> Result<String, serde_yaml::Error> {
         let (mut own, usual) =
             (serde_yaml::to_value(self)?, serde_yaml::to_value(Self::default())?);
@@ -324,7 +326,7 @@ impl Default for AgentConfig {
 mod tests {
     use super::*;
 
-    /// The agent of d5b4832 refuses these fields.
+    /// The agent at d5b4832 rejects these fields.
     #[test]
     fn default_agent_config_omits_fields_that_would_prevent_a_downgrade() {
         let mut config = AgentConfig::default();

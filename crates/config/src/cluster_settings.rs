@@ -1,8 +1,8 @@
-//! The sections of `server.yaml` that apply to the whole cluster, and which server's value counts.
+//! The cluster-wide sections of `server.yaml`, and which server's value takes precedence.
 //!
-//! Each section has a version. Servers exchange their sections and keep the higher version, so all
-//! of them arrive at the same values in any order. An edit of a server's file, seen at its next
-//! start, gets a higher version than all before. A file that merely differs changes nothing.
+//! Each section has a version. Servers exchange their sections and keep the higher version, so they
+//! converge on the same values in any order. An edit to a server's file, detected at its next
+//! start, gets a higher version than all earlier ones. A file that merely differs changes nothing.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use serde_json::{Value, from_value, json};
 
 use crate::server::ServerConfig;
 
-/// The version of a default value that nobody has chosen.
+/// The version of a default value that was never set explicitly.
 const DEFAULT_VERSION: i64 = 0;
 
 /// The version of a value that a server's file had at its first start.
@@ -114,7 +114,7 @@ struct VersionedValue {
 }
 
 impl VersionedValue {
-    /// Of two values with one version, every server must choose the same.
+    /// Every server must break a tie between equal versions the same way.
     fn supersedes(&self, other: &Self) -> bool {
         let text = |one: &Self| one.value.to_string();
         self.version.cmp(&other.version).then_with(|| text(self).cmp(&text(other))).is_gt()
@@ -131,7 +131,7 @@ impl ClusterSettings {
         self.0.get(section.name()).map(|one| &one.value)
     }
 
-    /// Takes the values of another server that are newer.
+    /// Merges in the newer values from another server.
     pub fn merge(&mut self, other: Self) {
         other.0.into_iter().for_each(|(name, value)| self.offer(name, value));
     }
@@ -143,7 +143,7 @@ impl ClusterSettings {
     }
 }
 
-/// What a server keeps on its disk about the cluster's settings.
+/// The cluster settings that a server persists on disk.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SettingsRecord {
@@ -160,13 +160,13 @@ impl SettingsRecord {
         Self { cluster, file: sections.into() }
     }
 
-    /// Notes the file with which the server starts; its edited sections become the cluster's.
+    /// Records the file that the server starts with; edited sections become the cluster's values.
     pub fn start_with(&mut self, file: &ServerConfig, now: Timestamp) {
         for section in Section::ALL {
             let (name, value) = (section.name(), section.value(file));
             let version = match self.file.insert(name.to_owned(), value.clone()) {
                 Some(before) if section.has_value(file, &before) => continue,
-                // The time orders this edit after those that this server has not heard of.
+                // The timestamp orders this edit after edits that this server has not received.
                 Some(_) => {
                     let known = self.cluster.0.get(name).map_or(INITIAL_VERSION, |one| one.version);
                     now.0.max(known.saturating_add(1))
@@ -243,7 +243,7 @@ mod tests {
         let check = |text: &str| file(text).timing.check().map_err(|error| error.to_string());
         assert_eq!(check("timing: {nodeSilenceSeconds: 6, lostNodeSeconds: 0}"), Ok(()));
         let why = check("timing: {nodeSilenceSeconds: 0}").unwrap_err();
-        assert_eq!(why, "timing.nodeSilenceSeconds: 0 is too small: write 4 or more");
+        assert_eq!(why, "timing.nodeSilenceSeconds: 0 is too small; must be at least 4");
         assert!(check("timing: {eventTtlSeconds: -1}").is_err());
         assert!(check("timing: {commitDeadlineSeconds: 0}").is_err());
     }

@@ -1,8 +1,9 @@
-//! The `jwt` of Kubernetes' AuthenticationConfiguration: which user an ID token of an identity
-//! provider names (kubernetes.io/docs/reference/access-authn-authz/authentication).
+//! The `jwt` section of Kubernetes' AuthenticationConfiguration: maps an identity provider's ID
+//! token to a user (kubernetes.io/docs/reference/access-authn-authz/authentication).
 //!
-//! In: the configuration of one identity provider, then the claims of a token whose signature is
-//! right, and the time. Out: a [`JwtUser`], or why there is none. Called by `server::issuers`.
+//! Takes the configuration of one identity provider, the claims of a token with a verified
+//! signature, and the time. Returns a [`JwtUser`] or the reason for rejection. Called by
+//! `server::issuers`.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -12,31 +13,30 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-/// Seconds by which a token may be ahead of this machine's clock, as in Kubernetes.
+/// Allowed clock skew between a token and this host, in seconds, as in Kubernetes.
 const AHEAD_SECONDS_MAX: i64 = 300;
 
-/// The beginning of names that the cluster gives. No identity provider can make somebody one of its
-/// nodes, accounts or administrators.
+/// The prefix of names reserved for the cluster. An identity provider cannot authenticate anyone as
+/// a node, service account or administrator.
 const RESERVED: &str = "system:";
 
-/// An identity provider whose ID tokens (OpenID Connect) log people in. The fields are those of
-/// Kubernetes' AuthenticationConfiguration, with `signingAlgorithms` and `certificateAuthorityFile`
-/// besides.
+/// An identity provider whose OpenID Connect ID tokens authenticate users. Has the fields of
+/// Kubernetes' AuthenticationConfiguration, plus `signingAlgorithms` and
+/// `certificateAuthorityFile`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct JwtAuthenticator {
     /// The identity provider.
     pub issuer: JwtIssuer,
-    /// What must hold for the claims of a token.
+    /// Rules that a token's claims must satisfy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub claim_validation_rules: Vec<ClaimRule>,
-    /// The name and the groups of the user.
+    /// Mapping of claims to the username and groups.
     pub claim_mappings: ClaimMappings,
-    /// What must hold for the user.
+    /// Rules that the resulting user must satisfy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub user_validation_rules: Vec<UserRule>,
-    /// The algorithms of signatures that count (`RS256`, `ES256`, …); all that can be verified when
-    /// empty.
+    /// Accepted signature algorithms (`RS256`, `ES256`, …). Defaults to all supported algorithms.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub signing_algorithms: Vec<String>,
 }
@@ -45,21 +45,20 @@ pub struct JwtAuthenticator {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct JwtIssuer {
-    /// The address of the identity provider, as tokens name it in `iss`: `https://…`.
+    /// Issuer URL, as it appears in the `iss` claim: `https://…`.
     pub url: String,
-    /// The address of its configuration document, where that is not
-    /// `URL/.well-known/openid-configuration`.
+    /// URL of the discovery document. Defaults to `URL/.well-known/openid-configuration`.
     #[serde(rename = "discoveryURL", skip_serializing_if = "Option::is_none")]
     pub discovery_url: Option<String>,
-    /// The certificates that it is checked against, PEM; those of the machine when absent.
+    /// PEM-encoded CA certificates used to verify the provider. Defaults to the system trust store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_authority: Option<String>,
-    /// File that holds these certificates, in place of `certificateAuthority`.
+    /// File containing the CA certificates, as an alternative to `certificateAuthority`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_authority_file: Option<PathBuf>,
-    /// The client ids for which its tokens must be made; one of them is enough.
+    /// Accepted client IDs. A token must be issued for at least one of them.
     pub audiences: Vec<String>,
-    /// `MatchAny`, which Kubernetes wants with several audiences.
+    /// `MatchAny`, which Kubernetes requires when there are multiple audiences.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audience_match_policy: Option<String>,
 }
@@ -68,70 +67,72 @@ pub struct JwtIssuer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ClaimRule {
-    /// The claim that must have a value.
+    /// Name of the required claim.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub claim: String,
-    /// That value, a text.
+    /// String value that the claim must have.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub required_value: String,
-    /// A CEL expression that must be true; `claims` has the claims.
+    /// CEL expression that must evaluate to true. The claims are available as `claims`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub expression: String,
-    /// What the log says when it is not true.
+    /// Message logged when the expression is not true.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
 }
 
-/// A rule for the user that a token names.
+/// A validation rule for the user that a token maps to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct UserRule {
-    /// A CEL expression that must be true; `user` has `username`, `uid`, `groups` and `extra`.
+    /// CEL expression that must evaluate to true. `user` has the fields `username`, `uid`, `groups`
+    /// and `extra`.
     pub expression: String,
-    /// What the log says when it is not true.
+    /// Message logged when the expression is not true.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
 }
 
-/// Where the parts of a user come from.
+/// Mapping of claims to user attributes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ClaimMappings {
-    /// The name of the user.
+    /// The username.
     pub username: ClaimMapping,
-    /// The groups of the user: a text or a list of texts.
+    /// The user's groups: a string or a list of strings.
     #[serde(skip_serializing_if = "ClaimMapping::is_empty")]
     pub groups: ClaimMapping,
-    /// The id of the user; it has no prefix.
+    /// The user's ID. It has no prefix.
     #[serde(skip_serializing_if = "ClaimMapping::is_empty")]
     pub uid: ClaimMapping,
-    /// Further attributes of the user.
+    /// Extra attributes of the user.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub extra: Vec<ExtraMapping>,
 }
 
-/// Where a part of the user comes from: `claim` with `prefix`, or `expression`.
+/// Source of a user attribute: either `claim` with `prefix`, or `expression`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ClaimMapping {
-    /// The claim.
+    /// Name of the claim.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub claim: String,
-    /// What is put before it, so that no name is one that others have; `""` for nothing.
+    /// Prefix added to the claim's value to prevent name collisions. Use `""` for no prefix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// A CEL expression; `claims` has the claims.
+    /// CEL expression. The claims are available as `claims`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub expression: String,
 }
 
-/// A further attribute of the user.
+/// An extra attribute of the user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ExtraMapping {
-    /// Its name: `example.org/tenant`.
+    /// Name of the attribute, such as `example.org/tenant`.
     pub key: String,
-    /// A CEL expression for its value, a text or a list of texts; `claims` has the claims.
+    /// CEL expression that returns a string or a list of strings. The claims are available as
+    /// `claims`.
     pub value_expression: String,
 }
 
@@ -141,7 +142,7 @@ impl ClaimMapping {
     }
 }
 
-/// The user that a token names.
+/// The user that a token maps to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JwtUser {
     /// The name, with its prefix.
@@ -150,7 +151,7 @@ pub struct JwtUser {
     pub uid: String,
     /// The groups, with their prefix.
     pub groups: Vec<String>,
-    /// Further attributes.
+    /// Extra attributes.
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
@@ -158,7 +159,7 @@ pub struct JwtUser {
 pub struct DistributedClaim<'a> {
     /// The name of the claim.
     pub name: &'a str,
-    /// The URL that answers with a signed token that has the claim.
+    /// The URL that returns a signed token containing the claim.
     pub endpoint: &'a str,
     /// The bearer token for that URL.
     pub access_token: Option<&'a str>,
@@ -177,14 +178,14 @@ pub struct JwtRules {
     user: Vec<(Rule, String)>,
 }
 
-/// What must hold for the claims.
+/// A requirement on the claims.
 #[derive(Debug)]
 enum Demand {
     Value(String, String),
     Rule(Rule),
 }
 
-/// Where a part of the user comes from.
+/// The source of a user attribute.
 #[derive(Debug)]
 enum Source {
     Claim { claim: String, prefix: String },
@@ -213,8 +214,7 @@ impl JwtRules {
             let is_key = one.key.contains('/') && one.key == one.key.to_lowercase();
             if !is_key || one.key.contains("kubernetes.io/") {
                 return Err(format!(
-                    "{field}.key: {:?} is not a name of your own in lower case, like \
-                     example.org/tenant",
+                    "{field}.key: {:?} must be a lowercase name in your own domain, such as example.org/tenant",
                     one.key
                 ));
             }
@@ -233,7 +233,7 @@ impl JwtRules {
         })
     }
 
-    /// The user that a token names. Its signature must be right.
+    /// Maps a token to a user. The token's signature must already be verified.
     pub fn user(&self, claims: &Json, now: Timestamp) -> Result<JwtUser, String> {
         self.is_for_us(claims, now)?;
         let mut left = OBJECT_COST_MAX;
@@ -252,18 +252,18 @@ impl JwtRules {
         let one = |source: &Source, what: &str, left: &mut u64| match &mut texts(source, left)?[..]
         {
             [one] if !one.is_empty() => Ok(std::mem::take(one)),
-            _ => Err(format!("it gives the user no {what}")),
+            _ => Err(format!("the token does not map to a user {what}")),
         };
         let verified = claims.get("email_verified");
         if self.username.is_claim("email") && verified.is_some_and(|v| v.as_bool() != Some(true)) {
             return Err(
-                "its email address is not verified: email_verified is not the boolean true"
+                "the token's email address is not verified: email_verified is not the boolean true"
                     .to_owned(),
             );
         }
         let name = one(&self.username, "name", &mut left)?;
         if name.starts_with(RESERVED) {
-            return Err(format!("{name:?} is a name that only the cluster gives"));
+            return Err(format!("the username {name:?} is reserved for the cluster"));
         }
         let groups = self.groups.iter().map(|source| texts(source, &mut left));
         let groups: Vec<String> = groups.collect::<Result<Vec<_>, _>>()?.concat();
@@ -280,8 +280,8 @@ impl JwtRules {
         self.allows(&user, left).map(|()| user)
     }
 
-    /// The place of the groups, if a valid token names one in `_claim_names` in place of the claim.
-    /// As in Kubernetes, a source without an endpoint is ignored.
+    /// The location of the groups, if a valid token refers to one in `_claim_names` instead of
+    /// including the claim. As in Kubernetes, a source without an endpoint is ignored.
     pub fn distributed_groups<'a>(
         &'a self,
         claims: &'a Json,
@@ -292,7 +292,8 @@ impl JwtRules {
         let Some(source) = source else { return Ok(None) };
         self.is_for_us(claims, now)?;
         let place = claims["_claim_sources"].get(source);
-        let place = place.ok_or_else(|| format!("its `_claim_sources` lacks {source:?}"))?;
+        let place =
+            place.ok_or_else(|| format!("the token's `_claim_sources` is missing {source:?}"))?;
         let access_token = place["access_token"].as_str();
         Ok(place["endpoint"].as_str().map(|endpoint| DistributedClaim {
             name,
@@ -301,10 +302,10 @@ impl JwtRules {
         }))
     }
 
-    /// Whether a token is made by this issuer, for this cluster, and valid now.
+    /// Checks that a token was issued by this issuer for this cluster and is currently valid.
     fn is_for_us(&self, claims: &Json, now: Timestamp) -> Result<(), String> {
         if claims["iss"].as_str() != Some(&self.issuer) {
-            return Err(format!("it is not made by {}", self.issuer));
+            return Err(format!("the token was not issued by {}", self.issuer));
         }
         self.is_valid(claims, now)
     }
@@ -315,17 +316,20 @@ impl JwtRules {
         let time = |name: &str| claims[name].as_f64().map(|seconds| seconds as i64);
         let audiences = texts_of(&claims["aud"])?;
         if !audiences.iter().any(|one| self.audiences.contains(one)) {
-            return Err(format!("it is made for {audiences:?}, which `audiences` does not have"));
+            return Err(format!("the token's audience {audiences:?} is not listed in `audiences`"));
         }
         match time("exp") {
-            None => return Err("it has no end (`exp`)".to_owned()),
-            Some(end) if end <= now => return Err(format!("it has expired {} s ago", now - end)),
+            None => return Err("the token has no expiration time (`exp`)".to_owned()),
+            Some(end) if end <= now => {
+                return Err(format!("the token expired {} s ago", now - end));
+            }
             Some(_) => {}
         }
         match time("nbf") {
-            Some(begin) if begin > now + AHEAD_SECONDS_MAX => {
-                Err(format!("it begins in {} s: is this machine's clock right?", begin - now))
-            }
+            Some(begin) if begin > now + AHEAD_SECONDS_MAX => Err(format!(
+                "the token is not valid for another {} s; check this host's clock",
+                begin - now
+            )),
             _ => Ok(()),
         }
     }
@@ -359,7 +363,7 @@ impl Source {
         match self {
             Self::Claim { claim, prefix } => {
                 let found = texts_of(&claims[claim]);
-                let found = found.map_err(|why| format!("its claim {claim:?}: {why}"))?;
+                let found = found.map_err(|why| format!("claim {claim:?}: {why}"))?;
                 Ok(found.into_iter().map(|one| format!("{prefix}{one}")).collect())
             }
             Self::Rule(rule) => texts_of(&run(rule, bindings, left)?),
@@ -367,9 +371,9 @@ impl Source {
     }
 }
 
-/// A text, a list of texts, or nothing.
+/// Accepts a string, a list of strings, or no value.
 fn texts_of(value: &Json) -> Result<Vec<String>, String> {
-    let wrong = || "neither a text nor a list of texts".to_owned();
+    let wrong = || "expected a string or a list of strings".to_owned();
     let text = |one: &Json| one.as_str().map(str::to_owned).ok_or_else(wrong);
     match value {
         Json::Null => Ok(Vec::new()),
@@ -380,12 +384,12 @@ fn texts_of(value: &Json) -> Result<Vec<String>, String> {
 
 fn run<'a>(rule: &'a Rule, bindings: &Bindings<'a>, left: &mut u64) -> Result<Json, String> {
     let result = Meter::pay(left, |meter| rule.run(bindings, meter)?.to_json(meter));
-    result.map_err(|failure| format!("an expression fails: {failure}"))
+    result.map_err(|failure| format!("expression failed: {failure}"))
 }
 
 fn holds<'a>(rule: &'a Rule, bindings: &Bindings<'a>, left: &mut u64) -> Result<bool, String> {
     let result = Meter::pay(left, |meter| rule.holds(bindings, meter));
-    result.map_err(|failure| format!("an expression fails: {failure}"))
+    result.map_err(|failure| format!("expression failed: {failure}"))
 }
 
 fn scope(name: &str, type_: Type) -> Scope {
@@ -406,11 +410,11 @@ fn user_type() -> Type {
 
 fn compile(field: &str, text: &str, scope: &Scope, wanted: Option<Type>) -> Result<Rule, String> {
     if text.is_empty() {
-        return Err(format!("{field}: give a CEL expression"));
+        return Err(format!("{field}: a CEL expression is required"));
     }
     let rule = Rule::compile(text, scope).map_err(|wrong| format!("{field}: {wrong}"))?;
     match wanted.filter(|wanted| !rule.may_give(wanted)) {
-        Some(wanted) => Err(format!("{field}: it gives {}, not {wanted}", rule.type_())),
+        Some(wanted) => Err(format!("{field}: evaluates to {}, expected {wanted}", rule.type_())),
         None => Ok(rule),
     }
 }
@@ -420,7 +424,8 @@ fn demand(rule: &ClaimRule, scope: &Scope, at: usize) -> Result<(Demand, String)
     let ClaimRule { claim, required_value, expression, message } = rule;
     match (claim.is_empty(), expression.is_empty()) {
         (false, true) => {
-            let message = format!("its claim {claim:?} is not {required_value:?}");
+            let message =
+                format!("claim {claim:?} does not have the required value {required_value:?}");
             Ok((Demand::Value(claim.clone(), required_value.clone()), message))
         }
         (true, false) => {
@@ -428,11 +433,11 @@ fn demand(rule: &ClaimRule, scope: &Scope, at: usize) -> Result<(Demand, String)
             let rule = compile(&field, expression, scope, Some(Type::Bool))?;
             Ok((Demand::Rule(rule), words(message, expression)))
         }
-        _ => Err(format!("{field}: give `claim` with `requiredValue`, or `expression`")),
+        _ => Err(format!("{field}: specify either `claim` with `requiredValue`, or `expression`")),
     }
 }
 
-/// What the log says when an expression is not true.
+/// The message logged when an expression is not true.
 fn words(message: &str, expression: &str) -> String {
     match message {
         "" => format!("`{expression}` is not true"),
@@ -458,18 +463,17 @@ fn source(field: &str, mapping: &ClaimMapping, scope: &Scope) -> Result<Source, 
             Ok(Source::Claim { claim: claim.clone(), prefix: prefix.clone() })
         }
         (false, true, None) => Err(format!(
-            "{field}.prefix: say what is put before the names of this provider, such as `oidc:`, or \
-             \"\" for nothing"
+            "{field}.prefix: specify a prefix for names from this provider, such as `oidc:`, or \"\" for no prefix"
         )),
         (true, false, _) => {
             compile(&format!("{field}.expression"), expression, scope, None).map(Source::Rule)
         }
-        _ => Err(format!("{field}: give `claim` with `prefix`, or `expression`")),
+        _ => Err(format!("{field}: specify either `claim` with `prefix`, or `expression`")),
     }
 }
 
-/// Whoever can give themselves any email address could be anybody: where an expression makes the
-/// name from it, another one has to look whether it is verified, as in Kubernetes.
+/// A user who can choose any email address could impersonate anyone. If an expression derives the
+/// username from the email, another must check that it is verified, as in Kubernetes.
 fn check_email(config: &JwtAuthenticator) -> Result<(), String> {
     let reads = |text: &str, claim: &str| {
         let parts = text.split("claims.").skip(1).map(|part| part.trim_start_matches('?'));
@@ -482,8 +486,8 @@ fn check_email(config: &JwtAuthenticator) -> Result<(), String> {
     let name = &mappings.username.expression;
     let mut all = rules.chain(extra).chain([name]);
     if reads(name, "email") && !all.any(|text| reads(text, "email_verified")) {
-        return Err("claimMappings.username.expression: it uses claims.email, so add \
-                    `claims.email_verified` to a rule of claimValidationRules"
+        return Err("claimMappings.username.expression: uses claims.email; add `claims.email_verified` to a rule in \
+             claimValidationRules"
             .to_owned());
     }
     Ok(())
@@ -493,7 +497,7 @@ fn check_issuer(issuer: &JwtIssuer) -> Result<(), String> {
     let JwtIssuer { url, discovery_url, audiences, audience_match_policy, .. } = issuer;
     if issuer.certificate_authority.is_some() && issuer.certificate_authority_file.is_some() {
         return Err(
-            "issuer.certificateAuthorityFile: remove it, or certificateAuthority".to_owned()
+            "issuer.certificateAuthorityFile: cannot be set together with certificateAuthority; remove one of them".to_owned()
         );
     }
     check_url("issuer.url", url)?;
@@ -501,8 +505,7 @@ fn check_issuer(issuer: &JwtIssuer) -> Result<(), String> {
         check_url("issuer.discoveryURL", discovery)?;
     }
     if audiences.is_empty() || audiences.iter().any(String::is_empty) {
-        return Err("issuer.audiences: name the client id that the provider has for this cluster"
-            .to_owned());
+        return Err("issuer.audiences: specify this cluster's client ID at the provider".to_owned());
     }
     match audience_match_policy.as_deref() {
         None | Some("" | "MatchAny") => Ok(()),
@@ -517,8 +520,7 @@ fn check_url(field: &str, url: &str) -> Result<(), String> {
     match is_plain {
         true => Ok(()),
         false => Err(format!(
-            "{field}: {url:?} is not an address like https://login.example.org, without user, query \
-             and fragment"
+            "{field}: {url:?} must be a URL such as https://login.example.org, without user, query or fragment"
         )),
     }
 }

@@ -27,42 +27,43 @@ pub const STATUS_COMMITS_MAX: usize = 20_000;
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ServerConfig {
-    /// Address and port for requests to the API, the agents' sessions and the log traffic of the
-    /// other servers.
+    /// Address and port for API requests, agent sessions and Raft traffic from other servers.
     pub listen: SocketAddr,
-    /// Address and port that others dial to reach this server; when absent, the listen address,
+    /// Address and port that other hosts use to reach this server. Defaults to the listen address,
     /// unless that is a wildcard.
     pub advertise: Option<SocketAddr>,
-    /// Further names and addresses for which the server's certificate is valid.
+    /// Additional DNS names and IP addresses for the server's certificate.
     pub names: Vec<String>,
-    /// Address and port of `/metrics` over plain HTTP; only counters and states, never objects.
+    /// Address and port that serve `/metrics` over plain HTTP. Exposes only counters and states,
+    /// never objects.
     pub metrics: SocketAddr,
     /// The repository that the cluster follows.
     pub source: SourceConfig,
-    /// The address ranges of the cluster; only those of the first server are used, at `init`.
+    /// Address ranges of the cluster. Only the first server's values are used, at `init`.
     pub network: NetworkConfig,
     /// The addresses of Services of type LoadBalancer; cluster-wide.
     pub load_balancer: LoadBalancerConfig,
     /// The source of metrics for HorizontalPodAutoscalers; cluster-wide.
     pub autoscaling: AutoscalingConfig,
-    /// Who signs certificates for Ingresses and Gateways; cluster-wide.
+    /// The ACME server that issues certificates for Ingresses and Gateways; cluster-wide.
     pub acme: AcmeConfig,
-    /// The time limits and intervals of the cluster; cluster-wide.
+    /// Timeouts and intervals; cluster-wide.
     pub timing: TimingConfig,
-    /// The log: its heartbeat and elections, the keys that encrypt it, and its size.
+    /// Raft settings: heartbeats, elections, encryption keys and size limit.
     pub raft: RaftConfig,
-    /// The handling of API writes in a namespace without the annotation `mainstay.io/writes`;
+    /// How API writes are handled in namespaces without the `mainstay.io/writes` annotation;
     /// cluster-wide.
     pub writes: WritesConfig,
-    /// The audit log: the requests to this server's API, and the users who sent them.
+    /// Audit log of the requests to this server's API and the users who sent them.
     pub audit: AuditConfig,
-    /// Who may log in besides the owners of certificates and tokens of the cluster; cluster-wide.
+    /// Authentication methods in addition to the cluster's own certificates and tokens;
+    /// cluster-wide.
     #[serde(skip_serializing_if = "AuthenticationConfig::is_empty")]
     pub authentication: AuthenticationConfig,
-    /// The receivers of notices about commits; cluster-wide.
+    /// Receivers of commit notifications; cluster-wide.
     pub notify: Vec<NotifyConfig>,
-    /// Continue without the lost entries of a damaged log; set only by `mainstay server
-    /// --accept-loss`, for one start.
+    /// Continue without the lost entries of a damaged Raft log. Set only by `mainstay server
+    /// --accept-loss`, for a single start.
     #[serde(skip)]
     pub accept_loss: bool,
 }
@@ -90,11 +91,11 @@ impl Default for ServerConfig {
     }
 }
 
-/// Who may log in besides the owners of certificates and tokens of the cluster.
+/// Authentication methods in addition to the cluster's own certificates and tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct AuthenticationConfig {
-    /// Identity providers whose ID tokens (OpenID Connect) log people in, with the fields of
+    /// Identity providers whose OpenID Connect ID tokens authenticate users. Uses the fields of
     /// Kubernetes' AuthenticationConfiguration.
     pub jwt: Vec<JwtAuthenticator>,
 }
@@ -105,45 +106,45 @@ impl AuthenticationConfig {
     }
 }
 
-/// A receiver of notices about commits.
+/// A receiver of commit notifications.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct NotifyConfig {
-    /// The name of the receiver, different from all others.
+    /// Unique name of the receiver.
     pub name: String,
     /// The type of the receiver.
     pub kind: NoticeKind,
-    /// The address of the receiver; `https://`, or `http://` without a token.
+    /// URL of the receiver: `https://`, or `http://` if no token is used.
     pub url: String,
-    /// The name of the cluster's statuses at a Git host (`mainstay` when absent). Several clusters
-    /// need several names.
+    /// Context name of the cluster's commit statuses on a Git host. Defaults to `mainstay`. Each
+    /// cluster needs a different name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<String>,
-    /// File that holds the token for a Git host, or for the `Authorization` header of a webhook.
+    /// File containing the token for a Git host, or for a webhook's `Authorization` header.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
-    /// File that holds the secret with which bodies are signed: `X-Mainstay-Signature-256:
+    /// File containing the secret used to sign request bodies: `X-Mainstay-Signature-256:
     /// sha256=<HMAC of the body>`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_file: Option<PathBuf>,
-    /// File that holds the certificates that the receiver is checked against; those of the machine
-    /// when absent.
+    /// File containing the CA certificates used to verify the receiver. Defaults to the system
+    /// trust store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
 }
 
-/// The handling of API writes to objects that the cluster does not own itself, in a namespace
-/// without the annotation `mainstay.io/writes`.
+/// How API writes to objects that the cluster does not manage itself are handled, in namespaces
+/// without the `mainstay.io/writes` annotation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum WritesConfig {
     /// Writes become commits.
     #[default]
     Commit,
-    /// Writes are refused with the advice to commit.
+    /// Writes are rejected, with a hint to commit the change instead.
     Refuse,
-    /// Writes change only the state of the cluster; a write to an object that Git owns still
-    /// becomes a commit.
+    /// Writes change only the cluster state. A write to an object managed by Git still becomes a
+    /// commit.
     Direct,
 }
 
@@ -151,15 +152,14 @@ pub enum WritesConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct AuditConfig {
-    /// The file that events are appended to, one JSON object a line, readable for its owner alone;
-    /// no log is written when absent.
+    /// File that events are appended to, one JSON object per line, readable only by its owner.
+    /// Audit logging is disabled if unset.
     pub file: Option<PathBuf>,
-    /// How much of a request the log holds.
+    /// How much of each request is logged.
     pub level: AuditLevelConfig,
-    /// Size in MiB at which the file is renamed to `<file>.1` (then `.2` and so on) and a new file
-    /// begins.
+    /// Size in MiB at which the file is rotated to `<file>.1` (then `.2` and so on).
     pub file_mebibytes_max: u32,
-    /// How many renamed files are kept; the oldest is deleted.
+    /// Number of rotated files to keep. The oldest is deleted first.
     pub files_kept: u16,
 }
 
@@ -170,15 +170,15 @@ impl Default for AuditConfig {
     }
 }
 
-/// How much of a request the audit log holds.
+/// How much of each request is logged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum AuditLevelConfig {
     /// The user, the request, the time and the result.
     #[default]
     Metadata,
-    /// The body too, unless it carries credentials: the bodies of Secrets, ConfigMaps, token
-    /// requests and token reviews are always left out.
+    /// Also the request body, unless it can contain credentials: the bodies of Secrets, ConfigMaps,
+    /// token requests and token reviews are always omitted.
     Request,
 }
 
@@ -190,58 +190,58 @@ pub struct SourceConfig {
     pub url: String,
     /// The branch (default `main`), tag or commit that the cluster follows.
     pub reference: GitReference,
-    /// The folder of the repository that is read; the whole repository when empty.
+    /// Directory in the repository to read. Defaults to the whole repository.
     pub path: String,
-    /// Seconds between two fetches from the remote when no hook reports a push; default 30.
+    /// Seconds between fetches from the remote when no webhook reports a push. Defaults to 30.
     pub interval_seconds: Option<u64>,
-    /// Seconds that one fetch may take, up to a day; default 120. The first fetch takes the whole
-    /// history, and an unfinished one keeps nothing.
+    /// Timeout of one fetch in seconds, up to a day. Defaults to 120. The first fetch downloads the
+    /// whole history, and an incomplete fetch is discarded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fetch_seconds: Option<u64>,
-    /// User for `http(s)://`.
+    /// Username for `http(s)://`.
     pub username: Option<String>,
-    /// File that holds the password or token for `http(s)://`.
+    /// File containing the password or token for `http(s)://`.
     pub password_file: Option<PathBuf>,
-    /// The GitHub App as which the cluster logs in to `https://`, in place of `passwordFile`.
+    /// GitHub App used to authenticate over `https://`, as an alternative to `passwordFile`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub github_app: Option<GithubAppConfig>,
-    /// File that holds the certificates by which the host of `https://` is trusted; those of the
-    /// machine when absent.
+    /// File containing the CA certificates used to verify the `https://` host. Defaults to the
+    /// system trust store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// File that holds the private key for `ssh://`.
+    /// File containing the private key for `ssh://`.
     pub ssh_key_file: Option<PathBuf>,
-    /// File of known hosts (`known_hosts`) for `ssh://`; an unknown host is refused.
+    /// `known_hosts` file for `ssh://`. Unknown hosts are rejected.
     pub known_hosts_file: Option<PathBuf>,
-    /// File that holds the secret of `POST /hooks/git`; without it the hook answers 404.
+    /// File containing the secret for `POST /hooks/git`. If unset, the endpoint returns 404.
     pub hook_secret_file: Option<PathBuf>,
-    /// The signatures that a commit needs; when absent, the cluster takes the commits of everybody
-    /// who can push.
+    /// Signatures required on commits. If unset, the cluster accepts commits from anyone who can
+    /// push.
     pub verify: Option<VerifySpec>,
-    /// Whether a commit must have the running commit among its ancestors; default true with
-    /// `verify` and false without.
+    /// Whether a commit must be a descendant of the applied commit. Defaults to true if `verify` is
+    /// set, otherwise false.
     pub fast_forward_only: Option<bool>,
-    /// The reaction to a failed rollout of a commit; `revert` when absent.
+    /// Action to take when a commit's rollout fails. Defaults to `revert`.
     pub on_failure: Option<OnFailure>,
-    /// Paths with a deadline of their own instead of `timing.commitDeadlineSeconds`; the longest
-    /// deadline of the paths that a commit touches counts.
+    /// Per-path overrides of `timing.commitDeadlineSeconds`. The longest deadline among the paths
+    /// that a commit changes applies.
     pub deadlines: Vec<PathDeadline>,
-    /// File that holds the OpenSSH private key (Ed25519, without passphrase) with which mainstay
-    /// signs its own commits. The servers accept this signature beside those of `verify`.
+    /// File containing the OpenSSH private key (Ed25519, no passphrase) that mainstay uses to sign
+    /// its own commits. Servers accept this signature in addition to those in `verify`.
     pub signing_key_file: Option<PathBuf>,
-    /// The keys that open sealed files of the repository.
+    /// Keys that decrypt sealed files in the repository.
     pub decryption: DecryptionConfig,
-    /// The number of commits after which the status branch begins again; they stay on
-    /// `mainstay/status-earlier` until the next time. New clusters get 20000; with 0, or when
-    /// absent, the branch keeps all commits.
+    /// Number of commits after which the status branch is rotated. The old commits stay on
+    /// `mainstay/status-earlier` until the next rotation. Set to 20000 in new clusters. If 0 or
+    /// unset, the branch keeps all commits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status_commits_max: Option<usize>,
-    /// Whether the branch `mainstay/status` is written (true). Without it, a cluster that is
-    /// rebuilt from the repository does not know its nodes and the addresses of its Services.
+    /// Whether to write the `mainstay/status` branch. Defaults to true. Without it, a cluster
+    /// rebuilt from the repository does not know its nodes or the addresses of its Services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status_branch: Option<bool>,
-    /// Most pushes of the status branch and the notes in any minute: 2 or more, or 0 for no limit.
-    /// When absent, 6, and no limit for a repository on this machine.
+    /// Maximum pushes of the status branch and notes in any minute: at least 2, or 0 for no limit.
+    /// Defaults to 6, or no limit for a local repository.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status_pushes_per_minute: Option<usize>,
 }
@@ -252,23 +252,23 @@ pub struct SourceConfig {
 pub struct GithubAppConfig {
     /// The App ID.
     pub app_id: u64,
-    /// The number at the end of the address of the installation's settings page.
+    /// Installation ID: the number at the end of the URL of the installation's settings page.
     pub installation_id: u64,
-    /// File that holds the App's private key, as GitHub gives it out.
+    /// File containing the App's private key, as downloaded from GitHub.
     pub private_key_file: PathBuf,
 }
 
-/// The keys that open sealed files of the repository.
+/// Keys that decrypt sealed files in the repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct DecryptionConfig {
-    /// File that holds the private keys (`AGE-SECRET-KEY-1…`, one a line), as `mainstay seal
-    /// --keygen` and `age-keygen` write it. Every server needs the file; without it, sealed files
-    /// are refused.
+    /// File containing the private keys (`AGE-SECRET-KEY-1…`, one per line), as written by
+    /// `mainstay seal --keygen` or `age-keygen`. Required on every server; without it, sealed files
+    /// are rejected.
     pub age_key_file: Option<PathBuf>,
-    /// File that holds the private keys of a controller of SealedSecrets, as `kubectl get secret -n
-    /// kube-system -l sealedsecrets.bitnami.com/sealed-secrets-key -o yaml` prints them, or as PEM.
-    /// Every server needs the file.
+    /// File containing the private keys of a SealedSecrets controller, either as PEM or as printed
+    /// by `kubectl get secret -n kube-system -l sealedsecrets.bitnami.com/sealed-secrets-key -o
+    /// yaml`. Required on every server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sealed_secrets_key_file: Option<PathBuf>,
 }
@@ -277,16 +277,17 @@ pub struct DecryptionConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct NetworkConfig {
-    /// The range of ClusterIPs. After a comma, a range of IPv6 addresses, such as
-    /// `10.96.0.0/12,fd00:10:96::/112`: Services can have addresses of both families then.
+    /// CIDR range for ClusterIPs. For dual-stack Services, add an IPv6 range after a comma, such as
+    /// `10.96.0.0/12,fd00:10:96::/112`.
     pub service_cidr: String,
-    /// The range of pod addresses. After a comma, a range of IPv6 addresses, such as
-    /// `10.244.0.0/16,fd00:10:244::/64`: each pod gets a second address then, which ends in the
-    /// first one. Both ranges need one, and a cluster can get them later.
+    /// CIDR range for pod addresses. For dual-stack, add an IPv6 range after a comma, such as
+    /// `10.244.0.0/16,fd00:10:244::/64`; each pod then gets an IPv6 address that ends in its IPv4
+    /// address. The pod and Service ranges must both have an IPv6 range, which can be added to an
+    /// existing cluster.
     pub pod_cidr: String,
-    /// The prefix length of one node's part of `podCidr`.
+    /// Prefix length of each node's subnet within `podCidr`.
     pub node_prefix: u8,
-    /// The first and the last node port.
+    /// First and last port of the NodePort range.
     pub node_ports: (u16, u16),
 }
 
@@ -307,7 +308,7 @@ impl NetworkConfig {
         let (services, services6) = ranges("network.serviceCidr", &self.service_cidr, 64..=120)?;
         let (pods, pods6) = ranges("network.podCidr", &self.pod_cidr, 8..=96)?;
         let lacks = |field: &str, other: &str| {
-            format!("network.{field}: add a range of IPv6 addresses, as in network.{other}")
+            format!("network.{field}: add an IPv6 range, as in network.{other}")
         };
         let ipv6 = match (services6, pods6) {
             (Some(services), Some(pods)) => Some(Ipv6Ranges { services, pods }),
@@ -317,14 +318,16 @@ impl NetworkConfig {
         };
         if self.node_prefix <= pods.prefix() || self.node_prefix > 30 {
             return Err(format!(
-                "network.nodePrefix: {} does not lie between {} and 30",
+                "network.nodePrefix: {} must be between {} and 30",
                 self.node_prefix,
                 pods.prefix() + 1
             ));
         }
         let (node_port_min, node_port_max) = self.node_ports;
         if node_port_min == 0 || node_port_min > node_port_max {
-            return Err("network.nodePorts: the first must not be above the last".to_owned());
+            return Err(
+                "network.nodePorts: the first port must not be greater than the last".to_owned()
+            );
         }
         Ok(ClusterConfig {
             cluster_id: cluster_id.to_owned(),
@@ -360,48 +363,48 @@ fn ranges(
     let six = six.ok_or_else(|| {
         let (first, last) = (prefixes.start(), prefixes.end());
         format!(
-            "{field}: {part:?} is not one range of IPv6 addresses like fd00:10:244::/{last}, with a \
-             prefix from {first} to {last}"
+            "{field}: {part:?} must be a single IPv6 range such as fd00:10:244::/{last}, with a prefix length \
+             from {first} to {last}"
         )
     })?;
     Ok((four, Some(six)))
 }
 
-/// The source of metrics for HorizontalPodAutoscalers, beside the CPU and memory that nodes
+/// Source of metrics for HorizontalPodAutoscalers, in addition to the CPU and memory that nodes
 /// measure.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct AutoscalingConfig {
-    /// The URL of the Prometheus that has the metrics of type Pods, Object and External, as servers
-    /// reach it: `http://10.0.0.5:9090`.
+    /// URL of the Prometheus server that provides Pods, Object and External metrics, as reachable
+    /// from the servers: `http://10.0.0.5:9090`.
     pub prometheus: Option<String>,
 }
 
-/// The ACME server that signs certificates for Ingresses and Gateways that ask for one.
+/// The ACME server that issues certificates for Ingresses and Gateways that request one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct AcmeConfig {
-    /// Its directory: `https://acme-v02.api.letsencrypt.org/directory` for Let's Encrypt. Nothing
-    /// is ordered without.
+    /// ACME directory URL, such as `https://acme-v02.api.letsencrypt.org/directory` for Let's
+    /// Encrypt. No certificates are ordered if unset.
     pub directory: Option<String>,
-    /// Where it may write to about the account.
+    /// Contact email address for the account.
     pub email: Option<String>,
-    /// Whether its terms of service are agreed to; it signs nothing without.
+    /// Whether you agree to the ACME server's terms of service. Required to issue certificates.
     pub agree_to_terms: bool,
-    /// The account that the ACME server already has for its customer, where it wants one.
+    /// Existing customer account, for ACME servers that require one.
     pub external_account: Option<ExternalAccountConfig>,
-    /// File that holds the certificates by which the ACME server is known; those of the machine
-    /// when absent.
+    /// File containing the CA certificates used to verify the ACME server. Defaults to the system
+    /// trust store.
     pub ca_file: Option<PathBuf>,
 }
 
-/// An account of a customer (External Account Binding).
+/// An existing customer account (External Account Binding).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ExternalAccountConfig {
-    /// The id of its key.
+    /// Key ID.
     pub id: String,
-    /// File that holds the key, in base64url as the ACME server gives it out.
+    /// File containing the key, base64url-encoded as provided by the ACME server.
     pub key_file: PathBuf,
 }
 
@@ -409,36 +412,38 @@ pub struct ExternalAccountConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct LoadBalancerConfig {
-    /// Free addresses on the nodes' own network; each Service gets one of them
-    /// (`192.168.1.240-192.168.1.250` or `192.168.1.240/28`). Without a pool, Services answer at
-    /// the addresses of the nodes.
+    /// Unused addresses on the nodes' network (`192.168.1.240-192.168.1.250` or
+    /// `192.168.1.240/28`). Each Service is assigned one. Without a pool, Services are exposed on
+    /// the node addresses.
     pub pool: Vec<String>,
 }
 
-/// The time limits and intervals of the cluster.
+/// Timeouts and intervals of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct TimingConfig {
-    /// Seconds that a node may be silent before it counts as unreachable (Kubernetes' default: 50).
+    /// Seconds without a heartbeat before a node is considered unreachable. Defaults to 50, as in
+    /// Kubernetes.
     pub node_silence_seconds: Option<i64>,
-    /// Seconds pods stay on a node that is not ready or silent, unless they say another time
-    /// themselves (Kubernetes' default: 300). Counts for pods that are made from then on; a bare
-    /// Pod in Git has 300 unless it says another.
+    /// Seconds that pods stay on a not-ready or unreachable node, unless they specify their own
+    /// toleration. Defaults to 300, as in Kubernetes. Applies to newly created pods; a bare Pod in
+    /// Git uses 300 unless it specifies otherwise.
     pub lost_node_seconds: Option<i64>,
-    /// Seconds that an event is kept (Kubernetes' default: 3600).
+    /// Seconds to retain events. Defaults to 3600, as in Kubernetes.
     pub event_ttl_seconds: Option<i64>,
-    /// Seconds that a commit may take to become healthy (600).
+    /// Seconds that a commit may take to become healthy. Defaults to 600.
     pub commit_deadline_seconds: Option<i64>,
-    /// Least seconds between two nodes whose pods are evicted (Kubernetes' default: 10).
+    /// Minimum seconds between evicting the pods of one node and those of the next. Defaults to 10,
+    /// as in Kubernetes.
     pub eviction_interval_seconds: Option<i64>,
-    /// Seconds that a new cluster waits for the nodes that the status branch names, before it
-    /// replaces the pods that may still run on them (120).
+    /// Seconds that a new cluster waits for the nodes listed on the status branch before it
+    /// replaces pods that may still be running on them. Defaults to 120.
     pub node_return_seconds: Option<i64>,
 }
 
-/// A time of [`TimingConfig`] that is too short to work.
+/// A [`TimingConfig`] duration that is too short to work.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("timing.{field}: {seconds} is too small: write {seconds_min} or more")]
+#[error("timing.{field}: {seconds} is too small; must be at least {seconds_min}")]
 pub struct TimingError {
     field: &'static str,
     seconds: i64,
@@ -446,7 +451,7 @@ pub struct TimingError {
 }
 
 impl TimingConfig {
-    /// Refuses negative times, and times with which every node or every commit would fail.
+    /// Rejects negative durations, and durations that would make every node or every commit fail.
     pub fn check(&self) -> Result<(), TimingError> {
         let fields = [
             // Agents send a heartbeat every 3 seconds.
@@ -466,23 +471,25 @@ impl TimingConfig {
     }
 }
 
-/// The log: its heartbeat and elections, the keys that encrypt it, and its size.
+/// Raft settings: heartbeats, elections, encryption keys and size limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct RaftConfig {
-    /// Milliseconds between two heartbeats of the leader.
+    /// Interval between leader heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
-    /// Shortest silence of the leader, in milliseconds, after which a server starts an election.
+    /// Minimum election timeout: milliseconds without contact from the leader before a server
+    /// starts an election.
     pub election_ms_min: u64,
-    /// Longest silence of the leader, in milliseconds, after which a server starts an election.
+    /// Maximum election timeout: milliseconds without contact from the leader before a server
+    /// starts an election.
     pub election_ms_max: u64,
-    /// File with the keys that encrypt the log and the snapshots of this server: one a line, as
-    /// `openssl rand -hex 32` prints it, the newest last. Each server may have other keys. When
-    /// absent, the server makes `pki/log.key` in its folder.
+    /// File containing the keys that encrypt this server's Raft log and snapshots: one per line, as
+    /// printed by `openssl rand -hex 32`, newest last. Servers can use different keys. By default,
+    /// the server creates `pki/log.key` in its directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
-    /// Size in MiB of all objects of the cluster from which on nothing new is stored (768);
-    /// cluster-wide.
+    /// Total size of all objects, in MiB, at which nothing new is stored; cluster-wide. Defaults to
+    /// 768.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_mebibytes_max: Option<u32>,
 }
@@ -540,10 +547,10 @@ mod tests {
             wrong("10.244.0.0/16,fd00::/64,fd01::/64", &services6),
         ];
         expect_test::expect![[r#"
-            network.serviceCidr: add a range of IPv6 addresses, as in network.podCidr
-            network.podCidr: add a range of IPv6 addresses, as in network.serviceCidr
-            network.podCidr: "fd00::/112" is not one range of IPv6 addresses like fd00:10:244::/96, with a prefix from 8 to 96
+            network.serviceCidr: add an IPv6 range, as in network.podCidr
+            network.podCidr: add an IPv6 range, as in network.serviceCidr
+            network.podCidr: "fd00::/112" must be a single IPv6 range such as fd00:10:244::/96, with a prefix length from 8 to 96
             network.podCidr: "fd00::/64" is not an IPv4 range like 10.96.0.0/12
-            network.podCidr: "fd00::/64,fd01::/64" is not one range of IPv6 addresses like fd00:10:244::/96, with a prefix from 8 to 96"#]].assert_eq(&all.join("\n"));
+            network.podCidr: "fd00::/64,fd01::/64" must be a single IPv6 range such as fd00:10:244::/96, with a prefix length from 8 to 96"#]].assert_eq(&all.join("\n"));
     }
 }

@@ -1,10 +1,10 @@
-//! Reads a configuration file, and explains its mistakes by line and field.
+//! Reads a configuration file and reports errors with their line and field.
 
 use model::{explain, text};
 use serde::de::DeserializeOwned;
 
-/// Reads a configuration file in UTF-8 or UTF-16; an unknown field is an error with its line. A
-/// file that holds only comments names no field.
+/// Reads a configuration file in UTF-8 or UTF-16. An unknown field is an error with its line
+/// number. A file that contains only comments sets no fields.
 pub fn read_yaml<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let text = text::decode(bytes).map_err(|e| at_line(e.line as usize, &e.to_string()))?;
     let text = if text.lines().any(is_content) { &*text } else { "{}" };
@@ -25,7 +25,7 @@ fn mistake(text: &str, error: &serde_yaml::Error) -> String {
         }
     }
     if line(number).is_some_and(|line| line.trim_start_matches(' ').starts_with('\t')) {
-        return at_line(number, "a tab indents this line: YAML takes spaces only");
+        return at_line(number, "line is indented with a tab; YAML allows only spaces");
     }
     // The parser leaves out the position of the first character.
     let message = explain(&error.to_string());
@@ -47,24 +47,24 @@ mod tests {
         let agent = |text: &str| read_yaml::<AgentConfig>(text.as_bytes()).unwrap_err();
         let server = |bytes: &[u8]| read_yaml::<ServerConfig>(bytes).unwrap_err();
         for (message, start) in [
-            (agent("node:\u{a0}worker-1\naddress: 10.0.0.1\n"), "line 1: character 6 of this line"),
+            (agent("node:\u{a0}worker-1\naddress: 10.0.0.1\n"), "line 1: character 6 on this line"),
             (agent("bridge: a\nnode:\u{a0}worker-1\naddress: 10.0.0.1\n"), "line 2: character 6"),
             (agent("node=worker-1\n"), "line 1: expected fields in the form `name: value`"),
-            (agent("ingress:\n\tenabled: true\n"), "line 2: a tab indents this line"),
+            (agent("ingress:\n\tenabled: true\n"), "line 2: line is indented with a tab"),
             (
                 agent("ingress:\n  enabled: \"true\"\n"),
                 "line 2: ingress.enabled: expected true or false, found string \"true\": remove",
             ),
             (
                 server(b"source:\n  intervalSeconds: \"20\"\n"),
-                "line 2: source.intervalSeconds: expected a whole number that is not negative",
+                "line 2: source.intervalSeconds: expected a non-negative whole number",
             ),
             (
                 server(b"network:\n  nodePrefix: 300\n"),
                 "line 2: network.nodePrefix: expected a whole number from 0 to 255",
             ),
             (server(b"names: []\nlisten: 6443\n"), "line 2: listen: expected an IP address and"),
-            (server(b"names: []\n# caf\xe9\n"), "line 2: the text is not UTF-8"),
+            (server(b"names: []\n# caf\xe9\n"), "line 2: invalid UTF-8"),
         ] {
             assert!(message.starts_with(start), "{message}");
         }

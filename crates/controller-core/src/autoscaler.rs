@@ -4,19 +4,20 @@ use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use model::{GroupKind, Key, Object};
 use state::View;
 
-/// Whether the number in a workload's file counts although an autoscaler names the workload: the
-/// file says zero, which deactivates the autoscaler, or it has stopped saying so.
+/// Whether the replica count in a workload's manifest takes precedence over an autoscaler that
+/// targets it: the manifest specifies zero, which deactivates the autoscaler, or has just stopped
+/// specifying zero.
 pub fn obeys_file(view: &View, file: &Object) -> bool {
     is_zero(file) || is_stopped_by_git(view, file.key())
 }
 
-/// Whether a workload has no replicas because its file says so.
+/// Whether a workload has no replicas because its manifest specifies zero.
 pub fn is_stopped_by_git(view: &View, workload: &Key) -> bool {
     view.origin(workload).is_some_and(|origin| !origin.open)
         && view.object(workload).is_some_and(is_zero)
 }
 
-/// An autoscaler that names the workload.
+/// An autoscaler that targets the workload.
 pub fn of_workload<'a>(view: &'a View, workload: &Key) -> Option<&'a Object> {
     let kind = GroupKind::of::<HorizontalPodAutoscaler>();
     let mut all = view.of_kind(&kind, Some(&workload.namespace));

@@ -1,4 +1,4 @@
-//! Gathers the changes that one controller makes in one step, so that all of them happen or none.
+//! Collects the changes that one controller makes in one step, so that they are applied atomically.
 
 use std::collections::BTreeSet;
 
@@ -20,9 +20,9 @@ pub const PREFIX_MAX: usize = 58;
 pub struct Batch {
     ops: Vec<Op>,
     put: BTreeSet<Key>,
-    /// The approximate size of the operations in the log.
+    /// The approximate size of the operations in the Raft log.
     bytes: usize,
-    /// The approximate size of what they add to State.
+    /// The approximate number of bytes that the operations add to State.
     added_bytes: usize,
     /// The bytes below the storage quota before this step; `None` for a step that creates no pods.
     free_bytes: Option<u64>,
@@ -86,14 +86,14 @@ impl Batch {
     /// Replaces an object of any kind as [`update`](Self::update) does.
     pub fn replace(&mut self, live: &Object, value: &serde_json::Value) {
         let object = Object::from_value(value)
-            .unwrap_or_else(|e| panic!("what a controller writes is not an object: {e}"));
+            .unwrap_or_else(|e| panic!("controller wrote an invalid object: {e}"));
         self.push(object, Expect::At(live.revision()), Part::Main);
     }
 
     /// Replaces the status of an object, provided it has not changed since `live`.
     pub fn status(&mut self, live: &Object, status: &impl Serialize) {
         let status = serde_json::to_value(status).unwrap_or_default();
-        // A write of the status needs the object's identity and status only, so the log carries no
+        // A status write needs only the object's identity and status, so the Raft log carries no
         // spec.
         let key = live.key();
         let mut value = serde_json::json!({
@@ -104,7 +104,7 @@ impl Batch {
             value["metadata"]["namespace"] = key.namespace.as_str().into();
         }
         let object = Object::from_value(&value)
-            .unwrap_or_else(|e| panic!("what a controller writes is not an object: {e}"));
+            .unwrap_or_else(|e| panic!("controller wrote an invalid object: {e}"));
         self.push(object, Expect::At(live.revision()), Part::Status);
     }
 
@@ -179,7 +179,7 @@ impl Batch {
         });
     }
 
-    /// Records an event that the caller has made.
+    /// Records an event built by the caller.
     pub fn record_event(&mut self, event: NewEvent) {
         self.add(Op::Event(event));
     }
@@ -200,7 +200,7 @@ pub fn object<T>(typed: &T) -> Object
 where
     T: Resource + Metadata<Ty = ObjectMeta> + Serialize,
 {
-    Object::of(typed).unwrap_or_else(|e| panic!("what a controller writes is not an object: {e}"))
+    Object::of(typed).unwrap_or_else(|e| panic!("controller wrote an invalid object: {e}"))
 }
 
 /// The reference to the owner that controls an object.
@@ -215,9 +215,8 @@ pub fn controlled_by(owner: &Object) -> OwnerReference {
     }
 }
 
-/// A name that no object of this kind and namespace has: `prefix` and five characters that follow
-/// from the owner, the revision and `nth`, so that the same View gives the same name on every
-/// server.
+/// An unused name for this kind and namespace: `prefix` plus five characters derived from the
+/// owner, the revision and `nth`, so that the same View gives the same name on every server.
 pub fn fresh_name(view: &View, kind: &Key, owner: &Object, prefix: &str, nth: usize) -> String {
     let prefix = &prefix[..prefix.floor_char_boundary(PREFIX_MAX)];
     let seed = fnv1a_from(fnv1a(owner.uid().as_bytes()), &view.revision().0.to_le_bytes());

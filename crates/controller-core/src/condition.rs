@@ -1,4 +1,4 @@
-//! Conditions of statuses, with the times since which they hold.
+//! Status conditions and their transition times.
 
 pub use health::WAITING;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;

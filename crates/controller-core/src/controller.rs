@@ -7,15 +7,15 @@ use state::{Change, Command, View};
 
 use crate::Inputs;
 
-/// The commands for one object, the time to plan it again, and the reasons why it waits.
+/// The commands for one object, the time to reconcile it again, and the reasons why it is waiting.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReconcileResult {
-    /// The commands, in the order of their proposal; each is applied completely or refused.
+    /// The commands, in proposal order; each is either applied completely or rejected.
     pub commands: Vec<Command>,
-    /// The time to plan this object again, even if nothing changes.
+    /// The time to reconcile this object again, even if nothing changes.
     pub wake_at: Option<Timestamp>,
-    /// The reasons why the object waits: the same words reach the condition, the event, the status
-    /// file and `describe`.
+    /// The reasons why the object is waiting. The same text appears in the condition, the event,
+    /// the status file and `describe`.
     pub notes: Vec<Note>,
 }
 

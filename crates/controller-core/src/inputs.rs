@@ -1,4 +1,4 @@
-//! What a controller knows besides the View: the time, contacts with nodes, and settings.
+//! Controller inputs besides the View: the time, node contacts, and settings.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,21 +14,22 @@ use crate::{Pool, Witnesses, survivors::Survivors};
 pub struct Inputs<'a> {
     /// The leader's clock.
     pub now: Timestamp,
-    /// The time at which this server became the leader, as its clock counts now.
+    /// The time at which this server became the leader, adjusted to its current clock.
     pub leads_since: Timestamp,
-    /// How that clock was set since this server started.
+    /// The steps of that clock since this server started.
     pub steps: &'a ClockSteps,
-    /// The time at which the leader last heard each node's agent, by the leader's clock. Leases are
-    /// kept out of the log, so that an idle cluster writes nothing; a new leader begins with the
-    /// time of its election for every node. A node that is missing here counts as heard just now:
-    /// missing knowledge must not lead to evictions.
-    pub last_heard: &'a BTreeMap<NodeName, Timestamp>,
-    /// The nodes that this leader has not heard yet. One that was silent under the leader before is
-    /// not taken for alive until it speaks.
+    /// The time of the last message from each node's agent, by the leader's clock. Leases are kept
+    /// out of the Raft log, so that an idle cluster writes nothing; a new leader initializes every
+    /// node with the time of its election. A node that is missing here is treated as just seen,
+    /// because missing information must not cause evictions.
+    pub last_contacts: &'a BTreeMap<NodeName, Timestamp>,
+    /// The nodes that have not contacted this leader yet. A node that was unreachable under the
+    /// previous leader is not considered alive until it does.
     pub unheard: &'a BTreeSet<NodeName>,
-    /// The leader's contacts with nodes, which show that these confirm no other node's lease.
+    /// The leader's contacts with nodes, which prove that those nodes are not confirming another
+    /// node's lease.
     pub witnesses: &'a Witnesses,
-    /// The times that an administrator may change.
+    /// The configurable timeouts.
     pub timing: &'a Timing,
     /// The bytes that State may grow until it reaches the storage quota.
     pub free_bytes: u64,
@@ -44,25 +45,25 @@ pub struct Inputs<'a> {
 }
 
 impl Inputs<'_> {
-    /// The time at which so many seconds have passed since a stored time. For limits whose end does
-    /// harm: a clock that is set brings it no nearer.
+    /// The time `seconds` after a stored time. For timeouts whose expiry is harmful: a clock step
+    /// never makes them expire sooner.
     pub fn after(&self, since: Timestamp, seconds: i64) -> Timestamp {
         self.steps.corrected(since, self.now).plus_seconds(seconds)
     }
 
-    /// As [`after`](Self::after), for a time that only leaders store. One in the future is from an
-    /// earlier leader with a wrong clock, maybe by years. The seconds then count from this leader's
-    /// start, which was surely later.
+    /// As [`after`](Self::after), for a time that only leaders store. A time in the future comes
+    /// from an earlier leader whose clock was wrong, possibly by years. The seconds then count from
+    /// this leader's start, which is known to be later.
     pub fn after_leader(&self, since: Timestamp, seconds: i64) -> Timestamp {
         let since = self.steps.corrected(since, self.now);
         if since.is_future(self.now) { self.leads_since } else { since }.plus_seconds(seconds)
     }
 }
 
-/// Times that an administrator may change; the defaults are Kubernetes'.
+/// Configurable timeouts; the defaults match Kubernetes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Seconds of silence after which a node counts as unreachable (Kubernetes: 50 s).
+    /// Seconds without a heartbeat after which a node is considered unreachable (Kubernetes: 50 s).
     pub node_silence_seconds: i64,
     /// Seconds for which pods stay on a lost node, unless their tolerations differ (Kubernetes: 5
     /// min).
@@ -71,11 +72,11 @@ pub struct Timing {
     pub event_ttl_seconds: i64,
     /// Seconds that a commit may take to become healthy, without a `Deploy-Deadline:` trailer.
     pub commit_deadline_seconds: i64,
-    /// Least seconds between the evictions of two nodes, so that a network fault that looks like a
-    /// fault of nodes does not empty all nodes at once (Kubernetes: one node in 10 s).
+    /// Minimum seconds between the evictions of two nodes, so that a network failure that looks
+    /// like node failures does not drain all nodes at once (Kubernetes: one node in 10 s).
     pub eviction_interval_seconds: i64,
-    /// Seconds for which a new cluster awaits the nodes of the earlier cluster, which may still run
-    /// its pods.
+    /// Seconds that a new cluster waits for the nodes of the previous cluster, which may still be
+    /// running its pods.
     pub node_return_seconds: i64,
 }
 

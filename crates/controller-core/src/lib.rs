@@ -1,9 +1,9 @@
-//! The parts that the crates `controllers` and `delivery` share.
+//! Code shared by the crates `controllers` and `delivery`.
 //!
-//! A [`Controller`] gets a View and [`Inputs`], gathers its writes in a [`Batch`](batch::Batch),
-//! and returns a [`ReconcileResult`]. The other modules answer questions about workloads that both
-//! crates have, such as which claims a StatefulSet deletes when it is scaled down. Never here: a
-//! controller, a clock or I/O.
+//! A [`Controller`] receives a View and [`Inputs`], collects its writes in a
+//! [`Batch`](batch::Batch), and returns a [`ReconcileResult`]. The other modules are workload
+//! queries that both crates need, such as which PVCs a StatefulSet deletes when it is scaled down.
+//! This crate contains no controllers, clocks or I/O.
 
 pub mod autoscaler;
 pub mod batch;

@@ -1,4 +1,4 @@
-//! Functions about the state of a pod, for controllers and for the judgement of commits.
+//! Pod state helpers, for controllers and for evaluating commits.
 
 pub use health::pod::{condition, is_active, is_over, is_ready, phase};
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
@@ -7,14 +7,13 @@ use model::{
     fencing::{FENCE_SECONDS, FENCE_STOP_SECONDS},
 };
 
-/// Seconds from the refusal of a pod by its node to its replacement. A workload whose template
-/// names a full node gets six pods a minute, which the log carries with ease.
+/// Seconds between a node rejecting a pod and the pod's replacement. A workload whose template
+/// specifies a full node creates six pods a minute, which the Raft log handles easily.
 const REPLACED_AFTER_SECONDS: i64 = 10;
 
-/// Seconds of a node's silence after which its agent has surely stopped the pods that may exist
-/// only once, unless witnesses have renewed its lease. The last 30 are for the last leases of a
-/// deposed leader, for runtimes that need a second request, and for clocks that run at different
-/// speeds.
+/// Seconds without contact after which a node's agent is guaranteed to have stopped its at-most-one
+/// pods, unless witnesses have renewed its lease. The last 30 allow for the final leases of a
+/// deposed leader, for runtimes that need a second request, and for clock drift.
 pub const FENCED_SECONDS: i64 = FENCE_SECONDS + FENCE_STOP_SECONDS + 30;
 
 /// Whether the cluster may have only one copy of a pod.
@@ -22,11 +21,11 @@ pub fn is_single(pod: &Object) -> bool {
     pod.controller().is_some_and(|owner| owner.kind == GroupKind::of::<StatefulSet>())
 }
 
-/// The time at which a controller replaces a pod that its node refused; `None` for every other pod.
-/// The next pod may have the same fault, so it is not created at once.
+/// The time at which a controller replaces a pod that its node rejected; `None` for every other
+/// pod. The next pod may have the same problem, so it is not created immediately.
 pub fn replaced_at(pod: &Pod) -> Option<Timestamp> {
-    let refused_at = pod.status.as_ref().and_then(kinds::refused_at)?;
-    Some(refused_at.plus_seconds(REPLACED_AFTER_SECONDS))
+    let rejected_at = pod.status.as_ref().and_then(kinds::rejected_at)?;
+    Some(rejected_at.plus_seconds(REPLACED_AFTER_SECONDS))
 }
 
 /// The node that the pod is bound to.

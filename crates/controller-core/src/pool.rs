@@ -9,14 +9,14 @@ use model::Cidr;
 pub struct Pool(Vec<(u32, u32)>);
 
 impl Pool {
-    /// Reads `192.168.1.240-192.168.1.250`, `192.168.1.240/28` and single addresses. The error
-    /// names the text that is not a range.
+    /// Parses `192.168.1.240-192.168.1.250`, `192.168.1.240/28` and single addresses. The error
+    /// quotes the invalid text.
     pub fn parse(ranges: &[String]) -> Result<Self, String> {
         let parsed = ranges.iter().map(|text| {
             range(text.trim()).ok_or_else(|| {
                 format!(
-                    "{text:?} is not a range of IPv4 addresses; write it like \
-                     192.168.1.240-192.168.1.250 or 192.168.1.240/28"
+                    "invalid IPv4 address range {text:?}; use the form 192.168.1.240-192.168.1.250 or \
+                     192.168.1.240/28"
                 )
             })
         });

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::{ConfigMap, EnvFromSource, EnvVar, PodSpec, Secret, Volume};
 use model::Key;
 
-/// The ConfigMaps and Secrets that a pod names, whether they exist or not.
+/// The ConfigMaps and Secrets that a pod references, whether they exist or not.
 pub fn used_by(spec: &PodSpec, namespace: &str) -> BTreeSet<Key> {
     let mut used = BTreeSet::new();
     let mut map = |name: &str| {

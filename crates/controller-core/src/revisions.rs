@@ -36,7 +36,7 @@ pub fn is_called(revision: &ControllerRevision, label: &str) -> bool {
     [name(revision), hash(revision)].contains(&label)
 }
 
-/// The hash of a revision. On the revisions of DaemonSets, other programs write only this label.
+/// The hash of a revision. Other controllers write only this label on DaemonSet revisions.
 pub fn hash(revision: &ControllerRevision) -> &str {
     let labels = revision.metadata.labels.as_ref();
     labels.and_then(|labels| labels.get(REVISION_LABEL)).map_or("", String::as_str)

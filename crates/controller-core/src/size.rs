@@ -3,8 +3,8 @@
 use model::Key;
 use state::{Command, ENTRY_BYTES_MAX, Expect, Op};
 
-/// The size at which a step takes no further object. The rest of the entry is for the object that
-/// crosses the limit, the owner's status, default values, and what webhooks add.
+/// The size at which a step accepts no more objects. The rest of the entry is reserved for the
+/// object that crosses the limit, the owner's status, default values, and webhook mutations.
 pub const STEP_BYTES_MAX: usize = ENTRY_BYTES_MAX / 4;
 
 /// The bytes of an operation besides its object, key or message.

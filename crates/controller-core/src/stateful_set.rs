@@ -1,5 +1,5 @@
-//! The claims of a StatefulSet: their names, and whether they are deleted with the set or by
-//! scaling.
+//! The PVCs of a StatefulSet: their names, and whether they are deleted with the set or on
+//! scale-down.
 
 use std::collections::BTreeMap;
 
@@ -31,28 +31,28 @@ impl Retention {
         }
     }
 
-    /// The policy that applies: with an exemption, scaling deletes no claim.
+    /// The effective policy: with an exemption, scaling deletes no PVC.
     pub fn unless(self, is_exempt: bool) -> Self {
         Self { delete_when_scaled: self.delete_when_scaled && !is_exempt, ..self }
     }
 
-    /// Whether the claims of pods that scaling removes are deleted.
+    /// Whether scaling down deletes the PVCs of the removed pods.
     pub fn deletes_when_scaled(self) -> bool {
         self.delete_when_scaled
     }
 
-    /// The owner with which the claims of a remaining pod are deleted.
+    /// The owner whose deletion also deletes the PVCs of a remaining pod.
     pub fn in_use(self, set: &Object) -> Option<OwnerReference> {
         self.delete_with_set.then(|| reference(set))
     }
 
-    /// The owner with which the claims of a pod that scaling removes are deleted.
+    /// The owner whose deletion also deletes the PVCs of a pod removed by scaling.
     pub fn scaled_away(self, set: &Object, pod: &Object) -> Option<OwnerReference> {
         if self.delete_when_scaled { Some(reference(pod)) } else { self.in_use(set) }
     }
 }
 
-/// A reference to an owner that is not a controller: the claim is only deleted with it.
+/// A non-controller owner reference: the PVC is only garbage collected with the owner.
 fn reference(owner: &Object) -> OwnerReference {
     OwnerReference {
         api_version: owner.api_version().to_owned(),
@@ -64,7 +64,7 @@ fn reference(owner: &Object) -> OwnerReference {
     }
 }
 
-/// The number of a pod, if its name belongs to this set.
+/// The ordinal of a pod, if its name belongs to this set.
 pub fn ordinal_of(set: &str, pod: &str) -> Option<i32> {
     let number = pod.strip_prefix(set)?.strip_prefix('-')?;
     let ordinal: i32 = number.parse().ok()?;
@@ -77,12 +77,12 @@ pub fn templates(set: &StatefulSet) -> impl Iterator<Item = &PersistentVolumeCla
     set.spec.volume_claim_templates.iter().flatten()
 }
 
-/// The name of the claim that a template gives to the pod with this number.
+/// The name of the PVC created from a template for the pod with this ordinal.
 pub fn claim_name(template: &str, set: &Object, ordinal: i32) -> String {
     format!("{template}-{}-{ordinal}", set.key().name)
 }
 
-/// Whether the name of a claim belongs to this set.
+/// Whether a PVC name belongs to this set.
 pub fn may_claim(set: &StatefulSet, claim: &str) -> bool {
     let name = set.metadata.name.as_deref().unwrap_or_default();
     templates(set).any(|template| {
@@ -91,7 +91,7 @@ pub fn may_claim(set: &StatefulSet, claim: &str) -> bool {
     })
 }
 
-/// The claims of the pod with this number.
+/// The PVCs of the pod with this ordinal.
 pub fn claims_of(object: &Object, set: &StatefulSet, ordinal: i32) -> Vec<PersistentVolumeClaim> {
     let made = templates(set).map(|template| {
         let meta = &template.metadata;
@@ -113,8 +113,8 @@ pub fn claims_of(object: &Object, set: &StatefulSet, ordinal: i32) -> Vec<Persis
     made.collect()
 }
 
-/// The claims that are deleted with their pods when `next` replaces a set, because it has fewer
-/// pods and its policy deletes their claims.
+/// The PVCs that are deleted with their pods when `next` replaces a set, because it has fewer
+/// replicas and its policy deletes their PVCs.
 pub fn claims_scaled_away(view: &View, live: &Object, next: &StatefulSet) -> Vec<Key> {
     if !Retention::of(next).deletes_when_scaled() {
         return Vec::new();

@@ -11,14 +11,14 @@ use crate::pods;
 
 /// The survivors that agents reported, by node.
 ///
-/// Like leases, they are not in the log: an agent reports its survivors again to the next leader,
-/// until it has its assignment.
+/// Like leases, they are not in the Raft log: an agent reports its survivors again to the next
+/// leader until it has its assignment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Survivors(BTreeMap<NodeName, Vec<Survivor>>);
 
 impl Survivors {
-    /// Stores the survivors that a node's agent reports, without those that have no uid. Of those
-    /// that cannot be kept, only pods that may exist only once matter. Returns how many remain.
+    /// Stores the survivors that a node's agent reports, except those without a uid. Of those that
+    /// cannot be adopted, only at-most-one pods matter. Returns how many remain.
     pub fn bring(&mut self, node: &NodeName, mut pods: Vec<Survivor>) -> usize {
         let matters = |s: &Survivor| !is_ending(s) || pods::is_single(&s.pod);
         pods.retain(|s| s.pod.key().is::<Pod>() && !s.pod.uid().is_empty() && matters(s));
@@ -77,9 +77,9 @@ impl Survivors {
         unadopted.find(|(_, survivor)| survivor.pod.key() == pod).map(|(node, _)| node)
     }
 
-    /// The seconds in which a node has surely stopped its survivors that may exist only once, and
-    /// whose successor could start elsewhere; `None` without such survivors. The node may be cut
-    /// off before it hears that they must stop.
+    /// The seconds within which a node is guaranteed to have stopped its at-most-one survivors
+    /// whose successor could start elsewhere; `None` without such survivors. The node may be
+    /// partitioned before it receives the instruction to stop them.
     pub fn stop_seconds(&self, view: &View, node: &NodeName) -> Option<i64> {
         let of_node = self.unadopted(view).filter(|(on, _)| *on == node).map(|(_, s)| &s.pod);
         let is_followed = |pod: &Object| view.pods_on(node).any(|next| next.key() == pod.key());

@@ -1,13 +1,13 @@
 //! Controllers compute commands from a View and the time.
 //!
-//! In: a [`View`](state::View), the changes since the last round, and [`Inputs`]. Out: a
-//! [`ReconcileResult`] for each object that a change affects. `leader::Driver` holds a
-//! [`WorkQueue`]: it asks for a round, and asks again when the commands are applied or when
-//! `wake_at` has come.
+//! Input: a [`View`](state::View), the changes since the last round, and [`Inputs`]. Output: a
+//! [`ReconcileResult`] for each object that a change affects. `leader::Driver` owns a
+//! [`WorkQueue`]: it runs a round, and runs the next one when the commands are applied or `wake_at`
+//! is reached.
 //!
-//! A controller names the objects that a change affects and plans one object at a time, so that the
-//! cost depends on the change; planning all objects gives the same result (a property test). Never
-//! here: changing State, clocks, waiting.
+//! A controller lists the objects that a change affects and reconciles one object at a time, so
+//! that the cost depends on the change; reconciling all objects gives the same result (a property
+//! test). This crate never modifies State, reads a clock or waits.
 
 pub mod cluster;
 mod network;
@@ -30,11 +30,11 @@ pub use preview::forecast::{Forecast, forecast};
 pub use work_queue::{Proposal, WorkQueue};
 pub use workloads::autoscaler;
 
-/// Most commands of one log entry, however small: an entry is repeated as a whole when one of its
-/// objects has changed meanwhile.
+/// Maximum commands in one log entry, however small they are: an entry is retried as a whole when
+/// one of its objects has changed in the meantime.
 pub const ENTRY_COMMANDS_MAX: usize = 64;
 
-/// Every controller, in the order in which a round plans them.
+/// Every controller, in the order in which a round runs them.
 pub const CONTROLLERS: &[Controller] = &[
     cluster::namespace::CONTROLLER,
     cluster::times::CONTROLLER,

@@ -28,8 +28,8 @@ pub struct OversizedStep<'a> {
 }
 
 impl OversizedStep<'_> {
-    /// The commands that report the failure: a condition on a workload that lacks it, and a warning
-    /// event if `with_event`.
+    /// The commands that report the failure: a condition on a workload that does not have it yet,
+    /// and a warning event if `with_event`.
     pub fn report(&self, with_event: bool, now: Timestamp) -> Vec<Command> {
         let mut batch = Batch::default();
         if let Some(status) = self.status_with_condition(now) {
@@ -43,7 +43,7 @@ impl OversizedStep<'_> {
 
     fn message(&self) -> String {
         format!(
-            "the {} needs to write {} KiB at once for this object, and the limit is {} KiB: make \
+            "the {} needs to write {} KiB in one step for this object, which exceeds the limit of {} KiB; make \
              the object smaller, for example by moving large values into a ConfigMap",
             self.controller,
             self.bytes.div_ceil(1024),

@@ -50,8 +50,8 @@ impl PreviousCluster {
         self.services.insert(Key::of::<Service>(namespace, name), address);
     }
 
-    /// Adds a node, with the address range of its pods. A node that was lost before the cluster was
-    /// lost is not awaited, but may still run pods that may exist only once.
+    /// Adds a node with its pod CIDR. The cluster does not wait for a node that was lost before the
+    /// previous cluster was, but that node may still be running at-most-one pods.
     pub fn put_node(&mut self, name: &str, pod_range: &str, was_ready: bool) {
         let node = PreviousNode { pod_range: pod_range.to_owned(), was_ready };
         self.nodes.insert(NodeName::new(name), node);
@@ -78,7 +78,7 @@ impl PreviousCluster {
         };
         let mut ops: Vec<Op> = self.nodes.iter().filter_map(awaited).collect();
         ops.extend(roster::inherit(view, self.nodes.keys().cloned().collect()));
-        let room = self.nodes.keys().filter_map(|name| server_node::make_room(view, name));
+        let room = self.nodes.keys().filter_map(|name| server_node::delete_server_node(view, name));
         let marks = (!ops.is_empty()).then_some(Command::Write(ops));
         room.chain(marks).collect()
     }

@@ -1,9 +1,9 @@
-//! Prepares a cluster that goes on from an older State (`state::State::resumed`), so that nodes
-//! keep what they run although it has changed since.
+//! Prepares a cluster that resumes from an older State (`state::State::resumed`), so that nodes
+//! keep their running pods even if these have changed since.
 //!
-//! The agents take such a cluster for a new one: they report their survivors, and get their
-//! assignments when the newest commit has been read and the controllers have nothing left to do
-//! ([`crate::survivors`]). A survivor that State knows stays as it is. One that is newer than State
+//! Agents treat such a cluster as a new one: they report their survivors, and receive their
+//! assignments when the latest commit has been read and the controllers are idle
+//! ([`crate::survivors`]). A survivor that is in State stays as it is. One that is newer than State
 //! replaces a pod that the controllers create for it.
 
 use std::collections::BTreeSet;
@@ -20,12 +20,12 @@ use super::{
     survivors::Patience,
 };
 
-/// The commands that change an older State before a server goes on from it; each may be refused
-/// without harm to the others.
+/// The commands that update an older State before a server resumes from it; each can be rejected
+/// without affecting the others.
 ///
-/// Nodes that were ready are awaited, so that no pod starts while another node may run it. Sources
-/// count as unread until they have been fetched. Join tokens are deleted: a token may have been
-/// used since.
+/// The cluster waits for nodes that were ready, so that no pod starts while another node may be
+/// running it. Sources are treated as unread until they have been fetched. Join tokens are deleted,
+/// because a token may have been used since.
 pub fn prepare(view: &View, patience: Patience) -> Vec<Command> {
     let nodes = view.agent_nodes().map(|(object, node)| {
         let mut value = object.value();
@@ -63,11 +63,11 @@ fn is_ready(node: &Node) -> bool {
     conditions.into_iter().any(|c| c.type_ == "Ready" && c.status == "True")
 }
 
-/// Removes the pods that State shows as running on a node whose agent reports its survivors without
-/// them: they were replaced after State was saved. Their controllers create others, for which the
-/// survivors go on.
+/// Removes the pods that State shows as running on a node but that are not among the survivors its
+/// agent reports: they were replaced after State was saved. Their controllers create new pods,
+/// which the survivors then replace.
 ///
-/// Pods without such a controller stay: the agent finds out what became of them.
+/// Pods without such a controller stay: the agent determines their status.
 pub fn remove_replaced(view: &View, node: &NodeName, reported: &[Survivor]) -> Vec<Command> {
     let runs: BTreeSet<&str> = reported.iter().map(|survivor| survivor.pod.uid()).collect();
     let is_replaced = |pod: &&Object| {

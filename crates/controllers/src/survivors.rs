@@ -1,18 +1,18 @@
-//! Survivors: pods that still run after their cluster was lost.
+//! Survivors: pods that are still running after their cluster was lost.
 //!
-//! A cluster that is set up again from its repository meets nodes on which containers of the
-//! previous cluster still run. The agents report the pods of these containers as survivors, and
-//! this module decides which of them are kept. A survivor replaces a pod that this cluster created
-//! and that waits for a node, when both have the same spec and the same ReplicaSet, or the same
-//! name when they have no controller. So an agent reports names, addresses and the state of
-//! containers, and never decides what a pod may do. The node is not assigned the other survivors,
-//! and its agent then removes them.
+//! A cluster that is rebuilt from its repository finds nodes that are still running containers of
+//! the previous cluster. The agents report the pods of these containers as survivors, and this
+//! module decides which of them are adopted. A survivor replaces an unscheduled pod that this
+//! cluster created, when both have the same spec and the same ReplicaSet, or the same name when
+//! they have no controller. An agent therefore only reports names, addresses and container states,
+//! and never decides what a pod is allowed to do. The other survivors are not assigned to the node,
+//! so its agent removes them.
 //!
-//! While the cluster awaits nodes that the status branch names, it binds no pod to a node:
-//! otherwise a survivor on an awaited node would run a second time. Nodes that were already lost in
-//! the previous cluster are not awaited. They may still run its pods, so those that may exist only
-//! once wait until the agents of such nodes have stopped them. While the missing nodes are a
-//! majority of the previous cluster, they keep these pods running, and the wait has no end.
+//! While the cluster waits for nodes listed on the status branch, it binds no pod to a node:
+//! otherwise a survivor on such a node would run twice. It does not wait for nodes that were
+//! already lost in the previous cluster. These may still be running its pods, so at-most-one pods
+//! wait until the agents of such nodes have stopped them. While the missing nodes are a majority of
+//! the previous cluster, they keep these pods running, and the wait is indefinite.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,28 +37,28 @@ use state::{Command, Keep, MAIN_SOURCE, View};
 
 use super::cluster::roster;
 
-/// The annotation of a node that was ready in the previous cluster: the time until which it is
-/// awaited (RFC 3339).
+/// The annotation of a node that was ready in the previous cluster: the time until which the
+/// cluster waits for it (RFC 3339).
 const AWAITED: &str = "node.mainstay.io/awaited-until";
 
-/// The annotation of a node of the previous cluster: the time from which its agent has stopped
-/// the pods that may exist only once, unless witnesses have renewed its lease (RFC 3339).
+/// The annotation of a node of the previous cluster: the time by which its agent has stopped its
+/// at-most-one pods, unless witnesses have renewed its lease (RFC 3339).
 const FENCED: &str = "node.mainstay.io/fenced-from";
 
-/// The annotation of a node that is back with such a pod, which was not kept: the time until which
-/// the pod may run (RFC 3339).
+/// The annotation of a node that rejoined with such a pod, which was not adopted: the time until
+/// which the pod may still be running (RFC 3339).
 const STOPS: &str = "node.mainstay.io/stops-until";
 
 /// The source of the events about survivors.
 const NAME: &str = "survivor-controller";
 
-/// The reason of the condition of a pod that waits for awaited nodes.
+/// The condition reason of a pod that is waiting for nodes of the previous cluster.
 pub(super) const WAITING: &str = "AwaitingNodes";
 
-/// Longest generated end of a pod's name. This cluster generates five characters.
+/// Longest generated suffix of a pod name. This cluster generates five characters.
 const SUFFIX_MAX: usize = 10;
 
-/// Most nodes that a reason names; it counts the others.
+/// Maximum nodes listed by name in a message; the rest are counted.
 const NAMED_MAX: usize = 3;
 
 /// The survivors that may replace a pod, by the key of [`home`].
@@ -145,27 +145,27 @@ pub(super) fn keep(pod: &Object, node: &NodeName, survivor: &Survivor) -> Vec<Co
         status: serde_json::to_value(&*survivor.status).unwrap_or_default(),
     };
     let mut batch = Batch::default();
-    let message = format!("Goes on running on {node}, as in the cluster before");
+    let message = format!("Adopted from the previous cluster; still running on {node}");
     batch.event(&survivor.pod, NAME, "Kept", message);
     let mut commands = vec![Command::Keep(Box::new(keep))];
     commands.extend(batch.into_commands());
     commands
 }
 
-/// The reason why a survivor was not kept.
+/// The reason why a survivor was not adopted.
 fn why_not(view: &View, node: &NodeName, survivor: &Survivor) -> String {
     let Some(home) = home(&survivor.pod) else {
-        return "pods of Jobs are not kept".to_owned();
+        return "Job pods are never adopted".to_owned();
     };
     if is_ending(survivor) {
-        return "it does not run, or was deleted".to_owned();
+        return "it is not running or was deleted".to_owned();
     }
     if view.object(&home).is_none() {
-        return format!("there is no {home} any more");
+        return format!("{home} no longer exists");
     }
     match is_on(view, node, survivor) {
-        true => format!("{home} asks for another pod, or for no more of them"),
-        false => "its address is not of the node's pod range".to_owned(),
+        true => format!("{home} specifies a different pod or needs no more pods"),
+        false => "its IP address is outside the node's pod CIDR".to_owned(),
     }
 }
 
@@ -179,8 +179,7 @@ pub struct Patience {
 }
 
 impl Patience {
-    /// Waits `return_seconds` from now on, and with pods that may exist only once until every agent
-    /// has stopped them.
+    /// Waits `return_seconds` from now; at-most-one pods wait until every agent has stopped them.
     pub fn new(now: Timestamp, return_seconds: i64) -> Self {
         Self {
             until: now.plus_seconds(return_seconds),
@@ -198,7 +197,7 @@ impl Patience {
     }
 }
 
-/// The time until which the cluster waits for something that a node may still run; `None` for a
+/// The time until which the cluster waits for pods that a node may still be running; `None` for a
 /// node that it does not wait for.
 pub(super) fn waits_until(node: &Object) -> Option<Timestamp> {
     [AWAITED, FENCED, STOPS].into_iter().filter_map(|mark| time_in(node, mark)).max()
@@ -209,21 +208,21 @@ pub(super) fn is_missing(node: &Object) -> bool {
     node.annotation(FENCED).is_some()
 }
 
-/// As [`waits_until`], on the leader's clock and with the witnesses of the node. For a wait without
-/// a known end, it is the time to ask again.
+/// As [`waits_until`], on the leader's clock and considering the node's witnesses. For an
+/// indefinite wait, it is the time to check again.
 pub(super) fn end_of_wait(view: &View, node: &Object, inputs: &Inputs<'_>) -> Option<Timestamp> {
     let until = corrected(waits_until(node)?, inputs);
     Some(if until > inputs.now { until } else { until.max(outvoted_at(view, node, inputs)) })
 }
 
 /// The time from which witnesses cannot have renewed a missing node's lease, or else the time to
-/// ask again.
+/// check again.
 fn outvoted_at(view: &View, node: &Object, inputs: &Inputs<'_>) -> Timestamp {
     roster::outvoted_in_previous_at(view, node, inputs)
         .unwrap_or(inputs.now.plus_seconds(roster::RECHECK_SECONDS))
 }
 
-/// The end of a wait of [`Patience`] on the leader's clock, which somebody may have set since.
+/// The end of a [`Patience`] wait on the leader's clock, which may have been stepped since.
 fn corrected(until: Timestamp, inputs: &Inputs<'_>) -> Timestamp {
     let longest = pods::FENCED_SECONDS.max(inputs.timing.node_return_seconds);
     inputs.after_leader(until.plus_seconds(-longest), longest)
@@ -303,7 +302,9 @@ fn wait_for<'a>(
 ) -> Option<Wait> {
     let awaited: Vec<(&Object, Timestamp)> = ends.filter(|(_, until)| *until > now).collect();
     let (until, names) = (awaited.iter().map(|(_, until)| *until).max()?, names(&awaited));
-    let why = format!("waits for what still runs on {names} of the cluster before, until {until}");
+    let why = format!(
+        "waiting for pods of the previous cluster that may still be running on {names}, until {until}"
+    );
     Some(Wait { until, why })
 }
 
@@ -313,8 +314,8 @@ fn wait_for_witnesses(view: &View, inputs: &Inputs<'_>) -> Option<Wait> {
     let missing: Vec<(&Object, Timestamp)> = ends.filter(|(_, at)| *at > inputs.now).collect();
     let until = missing.iter().map(|(_, at)| *at).min()?;
     let why = format!(
-        "may still run on {} of the previous cluster: join these nodes to this cluster, or run \
-         `kubectl delete node` for each whose machine is off",
+        "may still be running on {} from the previous cluster; join these nodes to this cluster, or run `kubectl \
+         delete node` for each one that is powered off",
         names(&missing)
     );
     Some(Wait { until, why })
@@ -352,7 +353,7 @@ impl SettledView {
             self.view.head_of(&object.key().name).is_some()
                 || source.spec.is_by_unit() && source.status.admitted_commit.is_some()
         };
-        // A cluster that goes on from a backup has commits before it has read any source.
+        // A cluster that resumes from a backup has commits before it has read any source.
         let is_read = |(object, source): (&Object, &GitSource)| {
             let is_fetched = source.status.observed_commit.is_some();
             source.spec.suspend || is_fetched && has_commit((object, source))
@@ -363,13 +364,13 @@ impl SettledView {
     }
 }
 
-/// A node's session, from its hello until the agent gets its assignment.
+/// A node's session, from its hello until the agent receives its assignment.
 ///
-/// An agent removes every pod that its assignment lacks. So an agent with survivors gets no
-/// assignment before the cluster has decided on them and all awaited nodes are back; an earlier
-/// assignment would lack endpoints that the agent's proxy sends to. The cluster decides nothing
-/// before it runs a commit, however long that takes. From then on the agent waits at most as long
-/// as nodes are awaited.
+/// An agent removes every pod that is missing from its assignment. An agent with survivors
+/// therefore gets no assignment until the cluster has decided on them and all awaited nodes are
+/// back; an earlier assignment would be missing endpoints that the agent's proxy sends traffic to.
+/// The cluster decides nothing until it has applied a commit, however long that takes. After that,
+/// the agent waits at most as long as the cluster waits for nodes.
 #[derive(Debug)]
 pub struct NodeRejoin {
     node: NodeName,
@@ -377,7 +378,7 @@ pub struct NodeRejoin {
     brought: Option<usize>,
     /// The time at which the agent gets its assignment in any case.
     until: Option<Timestamp>,
-    /// Whether events were recorded for the survivors that were not kept.
+    /// Whether events were recorded for the survivors that were not adopted.
     reported_lost: bool,
     /// Whether the agent has its assignment, so that the session waits for nothing.
     is_home: bool,
@@ -414,7 +415,7 @@ impl NodeRejoin {
     }
 
     /// Whether the agent comes from another cluster and has not reported its survivors yet.
-    pub fn is_asked(&self) -> bool {
+    pub fn needs_survivor_report(&self) -> bool {
         self.brought.is_none()
     }
 
@@ -429,7 +430,8 @@ impl NodeRejoin {
         view: &View,
         rested: &SettledView,
         survivors: &Survivors,
-        (now, return_seconds): (Timestamp, i64),
+        now: Timestamp,
+        return_seconds: i64,
     ) -> Next {
         let Some(brought) = self.brought else { return Next::Wait(None) };
         if view.head_of(MAIN_SOURCE).is_some() {
@@ -453,7 +455,7 @@ impl NodeRejoin {
         }
     }
 
-    /// Ends the wait for the node, and records once which survivors were not kept.
+    /// Ends the wait for the node, and records once which survivors were not adopted.
     fn arrive(&mut self, view: &View, survivors: &Survivors, now: Timestamp) -> Vec<Command> {
         let object = view.object(&Key::of::<Node>("", self.node.as_str()));
         let Some((object, node)) = object.and_then(|o| Some((o, o.view::<Node>()?))) else {
@@ -476,12 +478,13 @@ impl NodeRejoin {
         [arrival.into_commands(), events.into_commands()].concat()
     }
 
-    /// The survivors that were not kept, each with the reason.
+    /// The survivors that were not adopted, each with the reason.
     pub fn lost(&self, view: &View, survivors: &Survivors) -> Vec<String> {
         let all = survivors.on_node(&self.node);
         let lost = all.filter(|survivor| !is_here(view, survivor));
-        let why =
-            |s: &Survivor| format!("{} is not kept: {}", s.pod.key(), why_not(view, &self.node, s));
+        let why = |s: &Survivor| {
+            format!("{} was not adopted: {}", s.pod.key(), why_not(view, &self.node, s))
+        };
         lost.map(why).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! The agenda of the controllers: the objects to plan because of a change or because of the time.
+//! The controllers' work queue: the objects to reconcile because of a change or a timer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +9,9 @@ use state::{Command, View};
 
 use super::{CONTROLLERS, cluster::scheduler};
 
-/// Seconds until an object is planned again after its command was refused, when nothing changes
-/// meanwhile: long enough not to fill the log with refusals, short enough for a user who frees an
-/// exhausted range.
+/// Seconds until an object is reconciled again after its command was rejected, if nothing changes
+/// meanwhile: long enough not to fill the Raft log with rejections, short enough for a user who
+/// frees up an exhausted range.
 const RETRY_SECONDS: i64 = 5;
 
 /// A round with this many commands is full, and the remaining objects wait for the next round. The
@@ -30,34 +30,35 @@ pub struct Proposal {
     pub controller: &'static str,
     /// The object.
     pub key: Key,
-    /// The commands, to be proposed in this order; each is applied completely or refused.
+    /// The commands, to be proposed in this order; each is either applied completely or rejected.
     pub commands: Vec<Command>,
     /// The reasons why objects wait.
     pub notes: Vec<Note>,
 }
 
-/// Remembers up to which revision changes were handled, and when objects have to be planned again.
+/// Tracks the revision up to which changes were handled, and when objects must be reconciled again.
 ///
-/// All of this follows from State: a new leader starts with an empty agenda, which plans every
-/// object once.
+/// All of this is derived from State: a new leader starts with an empty queue, which reconciles
+/// every object once.
 #[derive(Clone, Debug, Default)]
 pub struct WorkQueue {
     seen: Option<Revision>,
     wakes: Wakes,
     /// The objects that a full round left for the next round.
     waiting: BTreeSet<(usize, Key)>,
-    /// The nodes with their free resources, kept so that a new pod costs no reading of all nodes.
+    /// The nodes with their free resources, cached so that a new pod does not require reading all
+    /// nodes.
     cluster: Cluster,
 }
 
 impl WorkQueue {
-    /// Plans the objects that changed since the last round or are due at `inputs.now`, in the order
-    /// of the controllers, until there are [`ROUND_COMMANDS_MAX`] commands. A round without
-    /// commands means that no work is left.
+    /// Reconciles the objects that changed since the last round or are due at `inputs.now`, in
+    /// controller order, until there are [`ROUND_COMMANDS_MAX`] commands. A round without commands
+    /// means that no work is left.
     ///
-    /// All commands of the result must be applied or refused before the next call. The cost grows
-    /// with the number of changes; the first round, and a round after more changes than the history
-    /// keeps, plan every object.
+    /// All returned commands must be applied or rejected before the next call. The cost grows with
+    /// the number of changes; the first round, and a round after more changes than the history
+    /// keeps, reconcile every object.
     pub fn round(&mut self, view: &View, inputs: &Inputs<'_>) -> Vec<Proposal> {
         let mut due = self.due(view, inputs.now);
         due.append(&mut self.waiting);
@@ -105,8 +106,8 @@ impl WorkQueue {
         due
     }
 
-    /// Notes that a command of a plan was refused: its object is planned again some seconds later,
-    /// or when a change affects it.
+    /// Records that a command of a plan was rejected: its object is reconciled again a few seconds
+    /// later, or when a change affects it.
     pub fn refused(&mut self, planned: &Proposal, now: Timestamp) {
         if let Some(index) = CONTROLLERS.iter().position(|c| c.name == planned.controller) {
             let (of, retry) = ((index, planned.key.clone()), now.plus_seconds(RETRY_SECONDS));
@@ -121,8 +122,9 @@ impl WorkQueue {
     }
 }
 
-/// The times at which objects are planned without a change: an event when it is old, a node when it
-/// counts as silent. There are tens of thousands, and each round reads only the few that are due.
+/// The times at which objects are reconciled without a change: an event when it expires, a node
+/// when it would become unreachable. There are tens of thousands, and each round reads only the few
+/// that are due.
 #[derive(Clone, Debug, Default)]
 struct Wakes {
     times: BTreeMap<(usize, Key), Timestamp>,

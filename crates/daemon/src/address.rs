@@ -1,25 +1,25 @@
-//! The address at which other machines reach this machine.
+//! The address at which other hosts reach this host.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags};
 
-/// The beginnings of the names of links that containers and guests have on a machine.
+/// Name prefixes of the network interfaces used by containers and virtual machines.
 const INNER_LINKS: [&str; 9] =
     ["docker", "br-", "veth", "virbr", "podbr", "podlb", "podvx", "cni", "flannel"];
 
-/// The address from which this machine reaches others; loopback when it reaches no other machine.
-/// Nothing is sent.
+/// The source address that this host uses to reach others, or loopback if it has no route. No
+/// packets are sent.
 pub fn own_address() -> IpAddr {
-    // Addresses for documentation, which no machine has.
+    // Addresses reserved for documentation, which no host has.
     let four = toward((Ipv4Addr::new(192, 0, 2, 1), 9).into());
     let six = || toward((Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9).into());
     four.or_else(six).unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 
-/// The address from which this machine reaches the first of these servers that it has a way to.
-/// Machines with several links need it: the link of the default route may lead elsewhere. `None`
-/// while there is no network. Nothing is sent.
+/// The source address for the first of these servers that this host has a route to. Needed on hosts
+/// with several interfaces, where the default route may lead elsewhere. `None` while there is no
+/// network. No packets are sent.
 pub async fn toward_servers(servers: &[String]) -> Option<IpAddr> {
     let mut loopback = None;
     for server in servers {
@@ -41,7 +41,7 @@ fn toward(other: SocketAddr) -> Option<IpAddr> {
     socket.local_addr().ok().map(|address| address.ip())
 }
 
-/// The address that stands for all addresses of a machine that others reach at `own`.
+/// The wildcard address for a host that is reachable at `own`.
 pub fn all_of(own: IpAddr) -> IpAddr {
     match own {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -49,15 +49,15 @@ pub fn all_of(own: IpAddr) -> IpAddr {
     }
 }
 
-/// The address at which a program listens that others reach at `own`. The configuration's default,
-/// all addresses of IPv4, is not enough for a machine that has IPv6 alone.
+/// The listen address for a process that is reachable at `own`. The configuration's default, the
+/// IPv4 wildcard, does not work on an IPv6-only host.
 pub fn listen_for(own: IpAddr, listen: SocketAddr) -> SocketAddr {
     let is_default = listen.ip() == IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     if is_default { SocketAddr::new(all_of(own), listen.port()) } else { listen }
 }
 
-/// A sentence for the user who did not choose the address: when there are several, or none that
-/// others can reach. `None` when the address is clear.
+/// A warning for a user who did not choose the address, if the host has several or none that is
+/// reachable. `None` if the address is unambiguous.
 pub fn ambiguity_warning(chosen: IpAddr) -> Option<String> {
     let links = getifaddrs().into_iter().flatten().filter_map(|link| {
         let address = link.address?.as_sockaddr_in()?.ip();
@@ -67,9 +67,9 @@ pub fn ambiguity_warning(chosen: IpAddr) -> Option<String> {
 }
 
 fn ambiguity(chosen: IpAddr, links: &[(String, Ipv4Addr)]) -> Option<String> {
-    const SET: &str = "`--advertise ADDRESS:PORT` names another one";
+    const SET: &str = "use `--advertise ADDRESS:PORT` to set a different address";
     if chosen.is_loopback() {
-        let text = "this machine has no network: other machines cannot reach the server at";
+        let text = "this host has no network: other hosts cannot reach the server at";
         return Some(format!("{text} {chosen}; {SET}"));
     }
     let is_outer = |name: &str| !INNER_LINKS.iter().any(|inner| name.starts_with(inner));
@@ -80,7 +80,7 @@ fn ambiguity(chosen: IpAddr, links: &[(String, Ipv4Addr)]) -> Option<String> {
     let others: Vec<String> = others.map(|(name, address)| format!("{address} ({name})")).collect();
     (!others.is_empty()).then(|| {
         let others = others.join(", ");
-        format!("other machines reach this one at {chosen}; it also has {others}: {SET}")
+        format!("other hosts will reach this host at {chosen} (it also has {others}); {SET}")
     })
 }
 
@@ -103,11 +103,11 @@ mod tests {
         let vagrant = [links, vec![("eth1".to_owned(), [192, 168, 56, 10].into())]].concat();
         assert_eq!(
             ambiguity(chosen, &vagrant).unwrap(),
-            "other machines reach this one at 10.0.2.15; it also has 192.168.56.10 (eth1): \
-             `--advertise ADDRESS:PORT` names another one"
+            "other hosts will reach this host at 10.0.2.15 (it also has 192.168.56.10 (eth1)); use `--advertise \
+             ADDRESS:PORT` to set a different address"
         );
         let none = ambiguity(IpAddr::from([127, 0, 0, 1]), &vagrant).unwrap();
-        assert!(none.starts_with("this machine has no network"), "{none}");
+        assert!(none.starts_with("this host has no network"), "{none}");
     }
 
     #[tokio::test]

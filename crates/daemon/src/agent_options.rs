@@ -57,8 +57,7 @@ pub async fn own_address(config: &AgentConfig) -> IpAddr {
             tracing::warn!(
                 event = "waiting for a network",
                 servers = config.servers.join(" "),
-                "no link of this machine leads to the servers; `address` in {CONFIG} sets the \
-                 node's address"
+                "this host has no route to the servers; to specify the node's address, set `address` in {CONFIG}"
             );
         }
         tokio::time::sleep(NETWORK_RETRY).await;
@@ -108,7 +107,7 @@ fn proxy_mode(config: &AgentConfig) -> ProxyMode {
     }
 }
 
-/// The resolvers for names outside the cluster; a domain that cannot be one is an error.
+/// The resolvers for names outside the cluster. An invalid domain is an error.
 fn resolvers(config: &AgentConfig) -> Result<Resolvers, String> {
     let addresses = |all: &[ResolverAddress]| all.iter().map(|address| address.0).collect();
     let general = config.upstream_resolvers.as_deref().unwrap_or_default();
@@ -149,8 +148,7 @@ fn eviction_rules(config: &AgentConfig) -> Result<agent::eviction_manager::Rules
         rules.soft.insert(signal(field, name)?, (threshold, seconds(soft.seconds)));
     }
     if images.high_percent > 100 || images.low_percent > images.high_percent {
-        return Err("agent.yaml: images.lowPercent: must not be above images.highPercent, which \
-                    must not be above 100"
+        return Err("agent.yaml: images.lowPercent: must not exceed images.highPercent, which must not exceed 100"
             .to_owned());
     }
     Ok(agent::eviction_manager::Rules {
@@ -166,8 +164,7 @@ fn eviction_rules(config: &AgentConfig) -> Result<agent::eviction_manager::Rules
     })
 }
 
-/// Checks whether this machine can be a node: also that `listens` are free and that `server`
-/// answers.
+/// Runs the preflight checks for a node, including that `listens` are free and `server` responds.
 pub async fn preflight(
     dir: &Path,
     config: &AgentConfig,

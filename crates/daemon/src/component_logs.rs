@@ -27,11 +27,11 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use crate::host;
 
-/// Most lines that are kept for each part: some days in a quiet cluster, some minutes in a troubled
+/// Maximum lines kept per component: a few days in a quiet cluster, a few minutes in an unhealthy
 /// one.
 const LINES_MAX: usize = 1000;
 
-/// The part for each module's lines; the first match counts.
+/// The component for each module's lines; the first match wins.
 const MODULES: [(&str, &str); 11] = [
     ("agent::network::dns", "coredns"),
     ("agent::network", "kube-proxy"),
@@ -81,7 +81,7 @@ impl Lines {
         self.written.send_replace(number);
     }
 
-    /// The lines of a part after the line with this number, and the number of the last line.
+    /// A component's lines after the given line number, and the number of the last line.
     fn after(&self, part: &str, number: u64) -> (Vec<Bytes>, u64) {
         let parts = self.by_part.lock().unwrap_or_else(PoisonError::into_inner);
         let all = parts.get(part).into_iter().flat_map(|lines| &lines.last);
@@ -91,10 +91,10 @@ impl Lines {
     }
 }
 
-/// Sorts the lines of the log by the part that wrote them.
+/// Groups log lines by the component that wrote them.
 pub struct ByPart;
 
-/// Writes lines of one part.
+/// Writes the lines of one component.
 pub struct PartWriter(&'static str);
 
 impl<'a> MakeWriter<'a> for ByPart {
@@ -143,17 +143,17 @@ struct LogQuery {
     limit_bytes: Option<u64>,
 }
 
-/// The logs of the parts of this process.
+/// Serves the logs of this process's components.
 pub fn router() -> Router {
     let path = format!("{LOGS_PATH}{{part}}");
     Router::new()
         .route(&path, get(|Path(part): Path<String>, uri: Uri| async move { log(&part, &uri) }))
 }
 
-/// The response with the log of a part.
+/// The response with a component's log.
 fn log(part: &str, uri: &Uri) -> Response {
     let Ok(Query(query)) = Query::<LogQuery>::try_from_uri(uri) else {
-        return (StatusCode::BAD_REQUEST, "the options of the log cannot be read").into_response();
+        return (StatusCode::BAD_REQUEST, "invalid log options").into_response();
     };
     if query.previous {
         let text = format!("previous terminated container {part:?} not found");
@@ -195,7 +195,7 @@ impl LogQuery {
     }
 }
 
-/// A reader of the log of a part.
+/// A reader of a component's log.
 struct Reader {
     part: String,
     /// The number of the last line that was read.
@@ -263,7 +263,7 @@ mod tests {
         assert_eq!(read("another part", "").await, "");
     }
 
-    /// A followed log continues with later lines, and only with lines of its part.
+    /// A followed log streams new lines, and only those of its own component.
     #[tokio::test]
     async fn followed_component_log_streams_only_its_own_new_lines() {
         let part = "a part that is followed";

@@ -2,27 +2,27 @@
 
 use std::path::{Path, PathBuf};
 
-use pki::AskError;
+use pki::HttpRequestError;
 
 /// Why a machine could not join, renew its certificate, or use its files.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The CA hash does not have the form of one.
-    #[error("--ca-hash {0:?} is not a hash: it looks like sha256:1f3a…")]
+    /// The CA hash is malformed.
+    #[error("invalid --ca-hash {0:?}: expected a hash such as sha256:1f3a…")]
     InvalidCaHash(String),
     /// The configuration, or the address of a server, is invalid.
     #[error("{0}")]
     InvalidInput(String),
-    /// A server could not be reached, or did not answer.
-    #[error("cannot join at {address}: {cause}")]
+    /// A server could not be reached or did not respond.
+    #[error("cannot join the cluster at {address}: {cause}")]
     Unreachable {
         /// The server.
         address: String,
         /// The cause.
-        cause: AskError,
+        cause: HttpRequestError,
     },
-    /// A server answered with an error status.
-    #[error("{address} refused: {message}")]
+    /// A server responded with an error status.
+    #[error("{address} rejected the request: {message}")]
     Refused {
         /// The server.
         address: String,
@@ -32,16 +32,16 @@ pub enum Error {
         is_client_error: bool,
     },
     /// Each server redirected the request to another.
-    #[error("the servers do not agree who leads; try again")]
+    #[error("the servers do not agree on a leader; try again")]
     TooManyRedirects,
-    /// The body of a server's answer is malformed.
-    #[error("the answer cannot be read: {0}")]
+    /// The body of a server's response is malformed.
+    #[error("cannot parse the response: {0}")]
     InvalidAnswer(serde_json::Error),
-    /// The answer to a joining server lacks the CA's key.
-    #[error("the answer holds no CA key")]
+    /// The response to a joining server is missing the CA key.
+    #[error("the response contains no CA key")]
     NoCaKey,
-    /// The answer to a joining server lacks the key that signs tokens.
-    #[error("the server is too old to share its token key")]
+    /// The response to a joining server is missing the token signing key.
+    #[error("the server's version is too old to share its token signing key")]
     NoTokenKey,
     /// The cluster-wide settings could not be adopted.
     #[error("{0:#}")]

@@ -19,7 +19,8 @@ pub fn now() -> Timestamp {
 
 /// The machine's host name in the form of a node's name.
 pub fn node_name() -> anyhow::Result<NodeName> {
-    let host = fs::read_to_string("/proc/sys/kernel/hostname").context("host name")?;
+    let host =
+        fs::read_to_string("/proc/sys/kernel/hostname").context("cannot read the hostname")?;
     let plain = |c: char| if c.is_ascii_alphanumeric() || c == '.' { c } else { '-' };
     let name: String = host.trim().to_lowercase().chars().map(plain).collect();
     Ok(NodeName::new(name.trim_matches(['-', '.'])))

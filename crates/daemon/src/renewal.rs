@@ -1,17 +1,18 @@
-//! Renews an agent's certificate in time, and trusts the CAs that the servers name.
+//! Renews an agent's certificate before it expires, and trusts the CAs that the servers announce.
 
 use std::{path::Path, time::Duration};
 
 use agent::Agent;
 use pki::{CertifiedKey, KeyFiles, Request, Validity};
-use server::{JoinAnswer, PKI, RenewRequest};
+use server::{JoinResponse, PKI, RenewRequest};
 
 use crate::{error::Error, host, join::client::JoinClient};
 
 /// Longest time between two checks of the certificate, in seconds.
 const CHECK_SECONDS_MAX: u64 = 86_400;
 
-/// Seconds until a failed renewal is tried again: weeks are left, and all nodes may try at once.
+/// Seconds until a failed renewal is retried: the certificate has weeks left, and all nodes may
+/// retry concurrently.
 const RETRY_SECONDS: u64 = 600;
 
 /// Time until a new certificate is checked: a server that lags behind signs with a replaced CA.
@@ -43,7 +44,7 @@ fn log_failure(keys: &KeyFiles, error: &Error) -> Duration {
     let left = until.map(|v| v.until.since(host::now()).as_secs() / 86_400).unwrap_or_default();
     tracing::warn!(
         event = "certificate not renewed", %error, days_left = left,
-        hint = "with none left: remove the folder's pki and `mainstay agent join` again"
+        hint = "if the certificate expires, remove pki from the agent's directory and run `mainstay agent join` again"
     );
     Duration::from_secs(RETRY_SECONDS)
 }
@@ -59,7 +60,8 @@ fn trust_roots(keys: &KeyFiles, roots: &str, agent: &Agent) -> Result<(), Error>
     Ok(())
 }
 
-/// The time until the certificate is due: none when another CA than the first of `roots` signed it.
+/// The time until the certificate is due for renewal; zero if it was not signed by the first CA of
+/// `roots`.
 fn due_in(keys: &KeyFiles, roots: &str) -> Result<Duration, Error> {
     let certificate = keys.issued("node")?.certificate;
     let signer = pki::split_roots(roots).into_iter().next();
@@ -75,10 +77,10 @@ async fn renew(keys: &KeyFiles, agent: &Agent) -> Result<(), Error> {
     let tls = pki::client(&ca, &old, b"http/1.1")?;
     let request = Request::new()?;
     let body = RenewRequest { csr: request.csr.clone(), names: Vec::new() };
-    let mut last = Error::InvalidInput("agent.yaml names no server".to_owned());
+    let mut last = Error::InvalidInput("agent.yaml lists no servers".to_owned());
     for address in agent.servers() {
         let server = JoinClient { address: address.clone(), tls: tls.clone() };
-        match server.post::<JoinAnswer>("/mainstay/v1/renew", &body).await {
+        match server.post::<JoinResponse>("/mainstay/v1/renew", &body).await {
             Ok(answer) => {
                 let issued = CertifiedKey { certificate: answer.certificate, key: request.key };
                 keys.replace_issued("node", &issued)?;

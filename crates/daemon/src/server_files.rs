@@ -17,8 +17,7 @@ pub const SETUP: &str = "setup.json";
 /// The server that is asked for membership; the file is removed once this server is a member.
 pub(crate) const JOINING: &str = "joining.json";
 
-/// The file in a server's directory with the key that opens values which are sealed for the
-/// cluster.
+/// The file in a server's directory with the key that decrypts values sealed for the cluster.
 pub const OWN_KEY: &str = "age.key";
 
 /// The contents of an administrator's certificate.

@@ -1,5 +1,5 @@
-//! Lets a commit through that waits for the word of a person: it deletes much, or a freeze holds
-//! it.
+//! Approves a commit that needs manual approval because it deletes many objects or is blocked by a
+//! freeze.
 
 use kinds::{CommitState, CommitStatus};
 use model::{CommitId, Problem};
@@ -7,14 +7,14 @@ use state::View;
 
 use crate::{candidate::Candidate, deadline, failure, freeze, storage};
 
-/// Whether a problem is that a deletion is not approved.
+/// Whether a problem reports an unapproved deletion.
 fn is_deletion(problem: &Problem) -> bool {
     problem.message.contains(&format!("{}: yes", render::TRAILER))
 }
 
-/// The problem of a commit with changes of its own whose approval would also cover a deletion of
-/// data for which an earlier commit was refused: its author may not know of that deletion.
-/// `is_below` says whether a commit lies between the running commit and the candidate.
+/// Returns a problem if approving a commit that has its own changes would also approve a data
+/// deletion for which an earlier commit was rejected: its author may not know about that deletion.
+/// `is_below` reports whether a commit lies between the applied commit and the candidate.
 pub fn inherited_deletion(
     view: &View,
     candidate: &Candidate,
@@ -23,7 +23,8 @@ pub fn inherited_deletion(
     let scaled_away = storage::scaled_away(view, &candidate.wanted, &[]);
     let is_still_deleted = |problem: &&Problem| {
         let is_named = |key| problem.message.starts_with(&render::deletion_of(key));
-        scaled_away.iter().any(|own| own.message == problem.message)
+        let deletion = render::without_approval_advice(&problem.message);
+        scaled_away.iter().any(|own| render::without_approval_advice(&own.message) == deletion)
             || candidate.deletes.iter().any(is_named)
     };
     let mut commits = view.commits_of(&candidate.spec.source);
@@ -32,8 +33,7 @@ pub fn inherited_deletion(
         let problem = status.problems.iter().filter(|p| is_deletion(p)).find(is_still_deleted)?;
         (name.id != candidate.commit && is_below(&name.id)).then(|| Problem {
             message: format!(
-                "{} was refused, and the approval of a commit with other changes does not cover \
-                 it: {}",
+                "{} was rejected, and approving a commit with other changes does not approve its deletion: {}",
                 name.id.short(),
                 problem.message
             ),
@@ -42,8 +42,8 @@ pub fn inherited_deletion(
     })
 }
 
-/// The trailers of an empty commit that lets another one through: the trailers of that commit which
-/// the cluster obeys, and the one that it lacks. `None` when no word of a person would help.
+/// The trailers of an empty commit that approves another commit: that commit's trailers that affect
+/// the cluster, plus the missing one. `None` if approval would not help.
 pub fn approval(
     status: &CommitStatus,
     trailers: &[(String, String)],

@@ -13,7 +13,7 @@ use kinds::{
 use model::{CommitId, CommitName, Key, Object, ObjectError, Problem, Timestamp};
 use state::{DesiredObject, Origin, View};
 
-/// The facts that Git has of a commit, besides its files.
+/// The Git metadata of a commit.
 #[derive(Clone, Debug)]
 pub struct Facts {
     /// The commit.
@@ -40,7 +40,7 @@ pub struct Candidate {
     pub deadline_seconds: Option<i64>,
     /// The policy for a failure, when the commit sets one.
     pub on_failure: Option<OnFailure>,
-    /// How many objects the commit holds, by kind.
+    /// The number of objects in the commit, by kind.
     pub counts: BTreeMap<String, u64>,
     /// The objects of the commit that may differ from State, by key; the others are known to be
     /// unchanged.
@@ -48,13 +48,13 @@ pub struct Candidate {
     /// The objects to delete: the source owned them, the commit no longer has them, and the prune
     /// guard allows it.
     pub deletes: Vec<Key>,
-    /// The objects that stay although the commit no longer has them: their annotations ask for it.
+    /// The objects that were removed from the commit but are kept because of their annotations.
     pub left: Vec<Key>,
-    /// The problems of the commit; a single problem refuses the whole commit.
+    /// The problems of the commit; a single problem rejects the whole commit.
     pub problems: Vec<Problem>,
-    /// The warnings for the commit's author; they do not refuse the commit.
+    /// The warnings for the commit's author; they do not reject the commit.
     pub warnings: Vec<Problem>,
-    /// The commit of the same content whose rollout failed.
+    /// An earlier commit with the same content whose rollout failed.
     pub repeats: Option<CommitId>,
     /// The freeze that the commit has to wait for.
     pub held: Option<CommitHold>,
@@ -117,7 +117,7 @@ pub(crate) fn hook(desired: &DesiredObject) -> Option<Hook> {
     kinds::order(&desired.object).hook
 }
 
-/// Whether State has the whole commit already.
+/// Whether State already matches the commit.
 pub(crate) fn changes_nothing(view: &View, candidate: &Candidate) -> bool {
     candidate.deletes.is_empty() && candidate.left.is_empty() && changed(view, candidate).is_empty()
 }
@@ -148,8 +148,8 @@ pub fn differs(view: &View, desired: &DesiredObject) -> bool {
     !if away { is_done(view, desired) } else { view.origin(key).is_some_and(same) }
 }
 
-/// Whether an object has finished and was deleted: it is not made again while its manifest stays
-/// the same.
+/// Whether an object has finished and was deleted: it is not recreated while its manifest is
+/// unchanged.
 pub fn is_done(view: &View, desired: &DesiredObject) -> bool {
     let (key, new) = (desired.object.key(), &desired.origin);
     let away = view.object(key).is_none_or(Object::is_terminating);
@@ -157,8 +157,8 @@ pub fn is_done(view: &View, desired: &DesiredObject) -> bool {
     away && view.origin(key).is_some_and(|was| was.ended.is_some() && is_same(was))
 }
 
-/// The order in which State takes the objects of a commit: definitions of kinds before the objects
-/// of these kinds, and Services with a fixed address or node port before Services that take any.
+/// The order in which State applies the objects of a commit: CRDs before their custom resources,
+/// and Services with a fixed address or node port before Services that have one allocated.
 pub(crate) fn rank(object: &Object) -> u8 {
     let Some(service) = object.read::<Service>() else {
         return u8::from(!object.key().is::<CustomResourceDefinition>());

@@ -1,6 +1,6 @@
-//! The state of an admitted commit: in progress, healthy, degraded, or superseded.
+//! The state of an accepted commit: in progress, healthy, degraded, or superseded.
 //!
-//! The running commit of a source shows the health of all its workloads. Whether a commit is rolled
+//! The applied commit of a source shows the health of all its workloads. Whether a commit is rolled
 //! back depends only on its own rollout (`rollout_status`), which continues when a later commit
 //! runs.
 
@@ -26,18 +26,18 @@ use crate::{
     unpushed,
 };
 
-/// Seconds for which a workload may be unavailable before the running commit counts as degraded. A
+/// Seconds for which a workload may be unavailable before the applied commit counts as degraded. A
 /// replaced pod is ready by then, so Git does not get a note for every restart.
 const AWAY_SECONDS: i64 = 30;
 
-/// Most commits of the main source that State keeps, and so the most that `history` and `kubectl
-/// get commits` can show. Git keeps all of them.
+/// Maximum number of commits of the main source that State keeps, which limits what `history` and
+/// `kubectl get commits` can show. Git keeps all of them.
 const COMMITS_MAX: usize = 500;
 
-/// Most commits of each other source that State keeps: there may be a hundred sources.
+/// Maximum number of commits of each other source that State keeps: there may be a hundred sources.
 const GUEST_COMMITS_MAX: usize = 50;
 
-/// Most commits of each unit that State keeps: there may be thousands of units.
+/// Maximum number of commits of each unit that State keeps: there may be thousands of units.
 const UNIT_COMMITS_MAX: usize = 10;
 
 /// Updates the state of commits.
@@ -98,8 +98,8 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     }
 }
 
-/// Judges the running commit of a source and all its rollouts in progress, which share the cost of
-/// checking the workloads.
+/// Evaluates the applied commit of a source and all its rollouts in progress, which share the cost
+/// of checking the workloads.
 fn plan_source(
     view: &View,
     running: &CommitName,
@@ -130,7 +130,7 @@ fn plan_source(
         if rollout::is_open(status) {
             wake_at.extend(rollout_status::update(view, &name, status, &unready, inputs));
         }
-        // A refused commit, and one that is rolled back, keeps its state.
+        // A rejected commit, and one that is rolled back, keeps its state.
         if name != *running {
             supersede(status, &head.commit);
         } else if status.state != CommitState::Refused && status.failure.is_none() {
@@ -188,7 +188,7 @@ fn write(view: &View, name: &CommitName, mut status: CommitStatus, now: Timestam
     commands
 }
 
-/// Updates the status of a commit that does not run any more.
+/// Updates the status of a commit that is no longer the applied commit.
 fn supersede(status: &mut CommitStatus, head: &CommitId) {
     status.unpushed = None;
     let has_result = status.timings.healthy_at.is_some() || status.timings.failed_at.is_some();
@@ -205,13 +205,13 @@ fn supersede(status: &mut CommitStatus, head: &CommitId) {
         }
         _ => {
             (status.state, status.reason) = (CommitState::Superseded, "Superseded".to_owned());
-            status.message = format!("{} took its place", head.short());
+            status.message = format!("superseded by {}", head.short());
             status.problems = Vec::new();
         }
     }
 }
 
-/// Gives the rollouts that are rolled back together with a failed one its result.
+/// Copies the result of a failed rollout to the rollouts that are rolled back with it.
 fn share_failures(view: &View, source: &str, judged: &mut BTreeMap<CommitId, CommitStatus>) {
     let mut shared = Vec::new();
     for (bad, status) in judged.iter().filter(|(_, status)| rollout::awaits_rollback(status)) {
@@ -234,7 +234,7 @@ fn share_failures(view: &View, source: &str, judged: &mut BTreeMap<CommitId, Com
     }
 }
 
-/// Whether the state of a failed commit's revert depends on the running commit.
+/// Whether the state of a failed commit's revert depends on the applied commit.
 fn follows_head(
     name: &CommitName,
     status: &CommitStatus,
@@ -247,7 +247,7 @@ fn follows_head(
     })
 }
 
-/// The commands that record what became of the revert of a failed commit.
+/// The commands that record the outcome of a failed commit's revert.
 fn follow_revert(
     view: &View,
     bad: &CommitName,
@@ -265,7 +265,7 @@ fn follow_revert(
     batch.into_commands().into_iter().chain(note).collect()
 }
 
-/// Deletes a commit of a source that is no longer followed, and its revert.
+/// Deletes a commit of a source that is no longer synced, and its revert.
 fn let_go(view: &View, object: &Object, name: &CommitName) -> ReconcileResult {
     let due = view.due_reverts().filter(|(_, bad)| *bad == name);
     let mut commands: Vec<Command> = due.map(|(id, _)| Command::Done(id)).collect();
@@ -311,7 +311,7 @@ fn forget(view: &View, head: &CommitName, batch: &mut Batch) {
     batch.status(object, &status);
 }
 
-/// Updates the status of the running commit from the health of all `count` workloads of its source;
+/// Updates the status of the applied commit from the health of all `count` workloads of its source;
 /// returns the time of the next check.
 fn update_health(
     id: &CommitId,
@@ -328,7 +328,8 @@ fn update_health(
     let was_healthy = status.timings.healthy_at.is_some();
     let deadline = Some(rollout_status::deadline(status, head.at, inputs)).filter(|_| !was_healthy);
     let is_late = deadline.is_some_and(|deadline| deadline <= inputs.now);
-    // A workload in a rollout has that rollout's time, and its failure is that commit's.
+    // A workload in a rollout uses that rollout's deadline, and its failure is attributed to that
+    // commit.
     let settled = || unready.iter().filter(|u| u.membership.is_none()).map(|u| &u.waiting);
     let down_at = |since| inputs.after(since, AWAY_SECONDS);
     let down = settled().find(|w| w.away_since.is_some_and(|since| down_at(since) <= inputs.now));
@@ -360,7 +361,7 @@ fn update_health(
         status.message =
             format!("{ready} of {count} workloads are ready; {}", cause.problem.message);
     } else {
-        // The state stays for a while, but the count must be true.
+        // The state is kept for a while, but the count must be accurate.
         let unavailable = unready.iter().filter(|u| u.waiting.away_since.is_some()).count();
         status.message = ready_message(count - unavailable, count);
     }

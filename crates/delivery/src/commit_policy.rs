@@ -24,14 +24,14 @@ const POD_SECURITY: &str = "pod-security.kubernetes.io/";
 /// The problems and warnings, each with its file and line.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// The reasons to refuse the commit.
+    /// The reasons to reject the commit.
     pub problems: Vec<Problem>,
-    /// The findings that do not refuse the commit.
+    /// The findings that do not reject the commit.
     pub warnings: Vec<Problem>,
 }
 
 /// The user name that policies and webhooks see for the changes of a commit, because a commit has
-/// no user who is signed in.
+/// no authenticated user.
 pub const GIT_WRITER: &str = "mainstay:git";
 
 impl Findings {
@@ -113,8 +113,8 @@ pub fn validate(
     judged
 }
 
-/// The problems by rules of custom kinds that compare an object with its live version. Rules for
-/// the new object alone were applied when its file was read.
+/// Violations of CRD validation rules that compare an object with its live version. Rules that only
+/// need the new object were applied when its file was read.
 pub(crate) fn broken_rules(
     view: &View,
     kinds: &Kinds,
@@ -201,7 +201,7 @@ pub fn future(view: &View, wanted: &[DesiredObject], deletes: &[Key], at: Timest
         let (key, uid) = (key.clone(), String::new());
         Op::Delete { key, uid, grace_seconds: Some(0) }
     });
-    // An object that is refused here is skipped; `intake` reports the refusal.
+    // An object that is rejected here is skipped; `intake` reports the rejection.
     let commands = gone.chain(puts).map(|op| Command::Write(vec![op])).collect();
     trial.apply(Entry::new(RequestId(0), at, commands));
     trial.view().clone()

@@ -1,4 +1,4 @@
-//! The times at which all pods of a commit had a node, and at which all of them had run.
+//! The times at which all pods of a commit were scheduled, and at which all had started.
 
 use controller_core::pods;
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
@@ -8,8 +8,8 @@ use state::View;
 
 use crate::health;
 
-/// Records when all pods of the running commit first had a node, and when all had first run. A
-/// commit that starts no pods gets both times at once.
+/// Records when all pods of the applied commit were first scheduled, and when all had first
+/// started. A commit that starts no pods gets both timestamps immediately.
 pub(crate) fn note(view: &View, head: &CommitName, timings: &mut CommitTimings, now: Timestamp) {
     if timings.scheduled_at.is_none() && all(view, head, is_scheduled) {
         timings.scheduled_at = Some(now.0);

@@ -35,19 +35,21 @@ fn of_trailers(trailers: &[(String, String)]) -> Result<Option<i64>, Problem> {
     let mut found = trailers.iter().rev().filter(|(k, _)| k.eq_ignore_ascii_case(TRAILER));
     let Some((_, text)) = found.next() else { return Ok(None) };
     seconds(text).map(Some).ok_or_else(|| Problem {
-        message: format!("{TRAILER}: {text:?} is not a duration; write 90s, 3m or 1h"),
+        message: format!(
+            "{TRAILER}: {text:?} is not a duration; use a value such as 90s, 3m or 1h"
+        ),
         ..Problem::default()
     })
 }
 
-/// The longer deadline of two paths: the object's file, and the kustomization that makes the
-/// object.
+/// The longer of two deadlines: that of the object's file, and that of the kustomization that
+/// renders it.
 fn of_place(deadlines: &[PathDeadline], origin: &Origin) -> Option<i64> {
     let made_by = origin.made_by.as_deref().and_then(|path| nearest(deadlines, path));
     nearest(deadlines, &origin.file).max(made_by)
 }
 
-/// The deadline of the deepest folder that contains a file and has a deadline.
+/// The deadline of the deepest directory that contains a file and has a deadline.
 fn nearest(deadlines: &[PathDeadline], file: &str) -> Option<i64> {
     let holds = |deadline: &&PathDeadline| {
         let rest = file.strip_prefix(folder(deadline));
@@ -87,7 +89,7 @@ mod tests {
         assert_eq!(read, [Some(90), Some(90), Some(180), Some(3600), None, None, None, None, None]);
     }
 
-    /// Must not happen: a slow path is given up early because a fast path changed too.
+    /// A slow path must not time out early because a fast path also changed.
     #[test]
     fn longest_deadline_of_the_changed_paths_applies() {
         let cluster = Cluster::web();

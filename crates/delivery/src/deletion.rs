@@ -14,7 +14,7 @@ use state::View;
 
 use crate::storage;
 
-/// Most retained objects that a commit's status names.
+/// Maximum number of retained objects that a commit's status names.
 const RETAINED_MAX: usize = 200;
 
 /// Whether an object is a PersistentVolumeClaim or a PersistentVolume.
@@ -63,10 +63,10 @@ fn summary<'a>(mut keys: impl Iterator<Item = &'a Key>) -> Option<String> {
 /// What deleting `keys` would destroy besides these objects, by the object that causes it.
 #[derive(Debug, Default)]
 pub(crate) struct Consequences {
-    /// The objects whose deletion takes volumes or custom resources along, each with a description
+    /// The objects whose deletion also deletes volumes or custom resources, each with a description
     /// of those.
     pub(crate) with_data: BTreeMap<Key, String>,
-    /// The deletions that would take along an object that is marked to be kept.
+    /// The deletions that would cascade to an object that is marked to be kept.
     pub(crate) problems: Vec<Problem>,
 }
 
@@ -83,8 +83,8 @@ pub(crate) fn consequences(view: &View, keys: &[Key]) -> Consequences {
         };
         if let Some(kept) = summary(taken.iter().filter(is_kept).map(|(other, _)| *other)) {
             let message = format!(
-                "deleting {key} would delete {kept}, marked to be kept: keep the manifest of \
-                 {key}, or remove the mark in an earlier commit"
+                "deleting {key} would delete {kept}, which must not be pruned: keep the manifest of {key}, or \
+                 remove the annotation that prevents pruning in an earlier commit"
             );
             found.problems.push(at_origin(view, key, message));
         }
@@ -108,7 +108,7 @@ fn at_origin(view: &View, key: &Key, message: String) -> Problem {
 }
 
 /// The objects among `keys` that a rollback keeps in the cluster, because deleting them may destroy
-/// data. Namespaces and definitions are kept even while empty, since a claim may appear in them at
+/// data. Namespaces and definitions are kept even while empty, since a PVC may appear in them at
 /// any moment; so is a custom resource whose operator cleans up after it.
 pub(crate) fn retained(view: &View, keys: &[Key]) -> BTreeSet<Key> {
     let sets = storage::with_data(view, keys);
@@ -139,7 +139,7 @@ pub(crate) struct Pruning {
     pub(crate) retained: Vec<Key>,
     /// The reasons to reject the commit.
     pub(crate) problems: Vec<Problem>,
-    /// What the author should know about the objects that stay, or that go with others.
+    /// Warnings about objects that are kept, or that are deleted along with others.
     pub(crate) warnings: Vec<Problem>,
 }
 
@@ -156,7 +156,7 @@ pub(crate) struct Removal<'a> {
     pub(crate) trailers: &'a [(String, String)],
     /// The limits of the source.
     pub(crate) spec: &'a PruneSpec,
-    /// Whether objects that may hold data are retained unless their deletion is approved.
+    /// Whether objects that may hold data is retained unless their deletion is approved.
     pub(crate) retains_data: bool,
     /// Whether any share of the source's objects may be deleted.
     pub(crate) is_unlimited: bool,
@@ -169,8 +169,9 @@ pub(crate) fn prune(view: &View, removal: Removal<'_>) -> Pruning {
     let is_marked = |key: &mut Key| view.object(key).is_some_and(|o| kinds::order(o).keep);
     pruning.left = keys.extract_if(.., is_marked).collect();
     for key in &pruning.left {
-        let message =
-            format!("{key} stays, as its annotations ask for; no commit owns it any more");
+        let message = format!(
+            "{key} is not pruned because of its annotations; it is no longer managed by Git"
+        );
         pruning.warnings.push(at_origin(view, key, message));
     }
     if keys.is_empty() || spec.disabled {
@@ -191,8 +192,7 @@ pub(crate) fn prune(view: &View, removal: Removal<'_>) -> Pruning {
     let share = if removal.is_unlimited { Some(100) } else { spec.share_percent_max };
     let share_percent_max = share.map_or(usual.share_percent_max, |share| share as usize);
     let options = PruneOptions { share_percent_max, ..usual };
-    match render::prune_guard(Deletions { keys, with_data }, (owned, remaining), trailers, options)
-    {
+    match render::prune_guard(Deletions { keys, with_data }, owned, remaining, trailers, options) {
         Ok(deletes) => pruning.deletes = deletes,
         Err(problem) => pruning.problems.push(problem),
     }

@@ -1,4 +1,4 @@
-//! Drift: finds objects that Git has and the cluster has lost, restores them from the running
+//! Drift: finds objects that Git has and the cluster has lost, restores them from the applied
 //! commit, and records an event.
 //!
 //! Objects get lost in only a few ways: a Pod from Git is deleted or evicted, an owner that is not
@@ -32,7 +32,7 @@ pub fn gone(view: &View, source: &str) -> BTreeSet<Key> {
     gone.iter().filter(has_place).cloned().collect()
 }
 
-/// The commands that restore the lost objects that the running commit has.
+/// The commands that restore the lost objects that the applied commit has.
 pub fn put_back(
     wanted: &[DesiredObject],
     gone: &BTreeSet<Key>,
@@ -75,7 +75,7 @@ pub fn note(view: &View, gone: &BTreeSet<Key>) -> Option<Command> {
         let (object, origin) = (view.object(key)?, view.origin(key)?);
         let who = deleted_by(view, key).map(|who| format!(" by {who}")).unwrap_or_default();
         let message = format!(
-            "it was deleted behind Git's back{who}, and made again as {} of commit {} says it",
+            "deleted outside of Git{who}; recreated from {} in commit {}",
             origin.location(),
             origin.commit.short()
         );

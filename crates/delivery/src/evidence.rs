@@ -1,4 +1,4 @@
-//! Collects what is known about failed workloads, for the message of their revert.
+//! Collects diagnostics about failed workloads for the revert's commit message.
 
 use std::collections::BTreeSet;
 
@@ -8,14 +8,15 @@ use state::View;
 
 use crate::health::newest_pods;
 
-/// Most lines of evidence for a failure: people must be able to read the revert.
+/// Maximum number of diagnostic lines for a failure, so that the revert message stays readable.
 const EVIDENCE_MAX: usize = 20;
 
-/// Most pods of one workload that give evidence, because they fail in the same way.
+/// Maximum number of pods per workload to collect diagnostics from, since they fail in the same
+/// way.
 const PODS_MAX: usize = 2;
 
-/// The evidence of a failure: the problems of the workloads, the ends of their containers, and the
-/// warnings about their pods.
+/// The diagnostics for a failure: the workloads' problems, their container terminations, and the
+/// warning events of their pods.
 pub(crate) fn evidence(view: &View, failed: &[(&Key, &Problem)]) -> Vec<String> {
     let mut lines: Vec<String> = failed.iter().map(|(_, problem)| problem.to_string()).collect();
     for object in failed.iter().filter_map(|(key, _)| view.object(key)) {
@@ -30,7 +31,7 @@ pub(crate) fn evidence(view: &View, failed: &[(&Key, &Problem)]) -> Vec<String> 
     lines
 }
 
-/// The ends of a pod's containers.
+/// The terminations of a pod's containers.
 fn endings(object: &Object) -> Vec<String> {
     let status = object.view::<Pod>().and_then(|pod| pod.status.clone()).unwrap_or_default();
     let inits = status.init_container_statuses.into_iter().flatten();

@@ -20,22 +20,23 @@ use crate::{
     template,
 };
 
-/// The trailer with which a commit sets the reaction to its own failure.
+/// The trailer that sets a commit's failure policy.
 pub const ON_FAILURE_TRAILER: &str = "On-Failure";
 
-/// The trailer with which people repeat a rollout of content that failed before.
+/// The trailer that retries a rollout of content that failed before.
 pub const RETRY_TRAILER: &str = "Retry-Failed";
 
-/// The reason of a commit that is refused because its content failed before.
+/// The reason of a commit that is rejected because its content failed before.
 pub const FAILED_BEFORE: &str = "FailedBefore";
 
 /// The reason why a revert is not pushed under the policy `hold`.
-pub(crate) const HELD_BY_POLICY: &str = "onFailure is hold";
+pub(crate) const HELD_BY_POLICY: &str = "onFailure is set to hold";
 
-/// Most problems that a commit's status lists; its message has the number of the others.
+/// Maximum number of problems that a commit's status lists; its message has the number of the
+/// others.
 pub(crate) const PROBLEMS_MAX: usize = 20;
 
-/// Most failed workloads that decide which commits are at fault.
+/// Maximum number of failed workloads used to determine which commits caused the failure.
 const WORKLOADS_MAX: usize = 200;
 
 /// The reporter of events.
@@ -62,7 +63,7 @@ impl<'a> FailedWorkload<'a> {
 
     /// Whether undoing its commits would return the workload to a version that worked.
     fn has_good_version(&self, view: &View, name: &CommitName, status: &CommitStatus) -> bool {
-        // Conditions have only the second of their change.
+        // Condition timestamps only have one-second resolution.
         let admitted = status.timings.admitted_at.unwrap_or_default() / 1000;
         let broke_since = self.away_since.is_some_and(|since| since.0 / 1000 >= admitted);
         let can_be_undone = |id: &CommitId| {
@@ -82,7 +83,7 @@ impl<'a> FailedWorkload<'a> {
     }
 }
 
-/// The reaction to the failure of a commit: that of its trailer, or else that of its source.
+/// The failure policy of a commit: from its trailer, or else from its source.
 pub(crate) fn policy(view: &View, name: &CommitName, status: &CommitStatus) -> OnFailure {
     let of_source = || view.get::<GitSource>("", &name.source)?.spec.on_failure;
     status.on_failure.or_else(of_source).unwrap_or(OnFailure::Revert)
@@ -93,8 +94,8 @@ pub(crate) fn skipped(bad: &CommitId, why: &str) -> Problem {
     Problem { message: format!("{} was not rolled back: {why}", bad.short()), ..Problem::default() }
 }
 
-/// The record of a failed rollout that is to be rolled back. `None` when no failed workload has a
-/// good version to return to, or when the source leaves the decision to people.
+/// The record of a failed rollout that must be rolled back. `None` if no failed workload has a good
+/// version to return to, or if the source leaves the decision to users.
 pub(crate) fn of(
     view: &View,
     name: &CommitName,
@@ -137,7 +138,7 @@ pub(crate) fn of(
     })
 }
 
-/// The reaction in the last trailer with this name.
+/// The failure policy in the last trailer with this name.
 pub(crate) fn on_failure(trailers: &[(String, String)]) -> Result<Option<OnFailure>, Problem> {
     let mut found =
         trailers.iter().rev().filter(|(k, _)| k.eq_ignore_ascii_case(ON_FAILURE_TRAILER));
@@ -147,7 +148,9 @@ pub(crate) fn on_failure(trailers: &[(String, String)]) -> Result<Option<OnFailu
         "hold" => Ok(Some(OnFailure::Hold)),
         "ignore" => Ok(Some(OnFailure::Ignore)),
         _ => Err(Problem {
-            message: format!("{ON_FAILURE_TRAILER}: {text:?}: write revert, hold or ignore"),
+            message: format!(
+                "{ON_FAILURE_TRAILER}: invalid value {text:?}: use revert, hold or ignore"
+            ),
             ..Problem::default()
         }),
     }
@@ -213,8 +216,8 @@ pub(crate) fn repeats(view: &View, source: &str, earlier: &CommitId) -> Problem 
     let commit = view.commit_of(source, earlier);
     let why = commit.and_then(|c| c.status.failure.as_ref()).map(|f| f.problem.clone());
     let message = format!(
-        "has the content of {}, whose rollout failed ({}): change what failed, or run it again \
-         with the trailer {RETRY_TRAILER}: yes",
+        "has the same content as {}, whose rollout failed ({}): fix the failure, or retry with the trailer \
+         {RETRY_TRAILER}: yes",
         earlier.short(),
         why.unwrap_or_default()
     );
@@ -227,7 +230,7 @@ pub(crate) struct RevertOutcome {
     pub(crate) state: RevertState,
     /// The commit that reverts the failed one, or that replaced it at the source.
     pub(crate) commit: Option<String>,
-    /// The reason why the revert is not on the followed branch.
+    /// The reason why the revert is not on the synced branch.
     pub(crate) why: String,
 }
 
@@ -245,7 +248,7 @@ impl RevertOutcome {
         Some(Self { state, commit: Some(revert.id.clone()), why })
     }
 
-    /// A revert that `head` has made needless.
+    /// A revert that `head` has made unnecessary.
     pub(crate) fn overtaken(head: &CommitId) -> Self {
         Self { state: RevertState::Overtaken, commit: Some(head.to_string()), why: String::new() }
     }
@@ -323,8 +326,10 @@ pub(crate) fn message(bad: &CommitName, status: &CommitStatus) -> Option<String>
     let by = failure.commit.as_deref().map(|id| id.get(..7).unwrap_or(id));
     let why = &failure.why;
     let outcome = match (failure.revert, by) {
-        (_, None) => "a rollback is due".to_owned(),
-        (RevertState::Due, Some(by)) => format!("rolled back by {by}, which is not pushed yet"),
+        (_, None) => "rollback pending".to_owned(),
+        (RevertState::Due, Some(by)) => {
+            format!("rolled back by {by}, which has not been pushed yet")
+        }
         (RevertState::Pushed, Some(by)) => format!("rolled back by {by}"),
         (RevertState::Proposed, Some(by)) => format!(
             "rolled back by {by}, which was not pushed ({why}): merge the branch \

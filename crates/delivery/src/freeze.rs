@@ -1,4 +1,4 @@
-//! Decides whether a freeze holds a commit (docs/adr/0024-freezes.md).
+//! Decides whether a freeze blocks a commit (docs/adr/0024-freezes.md).
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,13 @@ use crate::{
 /// The trailer with which a commit overrides a freeze; its value is the reason.
 pub const OVERRIDE_TRAILER: &str = "Freeze-Override";
 
-/// The freeze that holds a commit of a source, if there is one. It is active now, the commit does
-/// not delete it (if both are from the same source), and the commit changes an object in its scope.
-/// Of several freezes, the one with the latest end.
+/// The freeze that blocks a commit of a source, if any: it is active now, the commit does not
+/// delete it (if both are from the same source), and the commit changes an object in its scope. If
+/// several match, the one that expires last.
 ///
 /// `wanted` are the objects of the commit that may differ from State, `deletes` those that it
-/// deletes. A new file or line of an object does not count as a change, and neither does a Freeze.
+/// deletes. Moving an object to another file or line does not count as a change, and neither does
+/// changing a Freeze.
 pub(crate) fn hold(
     view: &View,
     source: &str,
@@ -73,7 +74,7 @@ fn is_for(owner: &str, spec: &FreezeSpec, source: &str) -> bool {
     }
 }
 
-/// The freeze that protects a unit whose folder was deleted, with the unit's objects.
+/// The freeze that protects a unit whose directory was deleted, with the unit's objects.
 pub(crate) fn keeps(
     view: &View,
     unit: &str,
@@ -84,8 +85,8 @@ pub(crate) fn keeps(
     hold(view, unit, &Manifests::default(), &[], held, trailers, now)
 }
 
-/// Whether a freeze still holds a commit that it held at the revision `judged`: the freeze has not
-/// ended, and has not changed since.
+/// Whether a freeze still blocks a commit that it blocked at revision `judged`: the freeze has not
+/// expired or changed since.
 pub(crate) fn still_holds(view: &View, hold: &CommitHold, judged: u64, now: Timestamp) -> bool {
     let freeze = view.object(&Key::of::<Freeze>("", &hold.freeze));
     hold.until_at > now.0 && freeze.is_some_and(|freeze| freeze.revision().0 <= judged)
@@ -98,11 +99,11 @@ pub(crate) fn problems(source: &str, manifests: &Manifests, now: Timestamp) -> V
     let wrong = |spec: &FreezeSpec| match source {
         MAIN_SOURCE => {
             let name = spec.sources.iter().find(|name| !is_there(name))?;
-            Some(format!("names the source {name}, which does not exist: remove it"))
+            Some(format!("source {name} does not exist: remove it from the list"))
         }
         own => {
             let name = spec.sources.iter().find(|name| *name != own)?;
-            Some(format!("only the source {MAIN_SOURCE} holds others: take {name} out"))
+            Some(format!("only source {MAIN_SOURCE} can freeze other sources: remove {name}"))
         }
     };
     let freezes = manifests.of_kind(GroupKind::of::<Freeze>());
@@ -152,15 +153,14 @@ fn concerns(spec: &FreezeSpec, key: &Key, file: &str) -> bool {
 /// The reason why a commit is held, in one sentence.
 pub fn hold_message(hold: &CommitHold) -> String {
     format!(
-        "the freeze {} holds it until {}: {}; the trailer {OVERRIDE_TRAILER} lets one commit through",
+        "blocked by freeze {} until {}: {}; add the trailer {OVERRIDE_TRAILER} to override the freeze for one commit",
         hold.freeze,
         Timestamp(hold.until_at),
         hold.reason
     )
 }
 
-/// The time at which the held commits of a source must be judged again: the first end of their
-/// freezes.
+/// When the held commits of a source must be re-evaluated: the earliest expiry of their freezes.
 pub fn wake_at(view: &View, source: &str) -> Option<Timestamp> {
     let held = view.commits_of(source).filter(|(.., c)| c.status.state == CommitState::Held);
     held.filter_map(|(.., c)| Some(Timestamp(c.status.hold.as_ref()?.until_at))).min()
@@ -201,7 +201,8 @@ pub(crate) fn displaced(view: &View, by: &CommitName) -> Result<Vec<Command>, Ob
         let mut commit = commit.clone();
         commit.status.state = CommitState::Superseded;
         commit.status.reason = "Superseded".to_owned();
-        commit.status.message = format!("{} took its place while it was held", by.id.short());
+        commit.status.message =
+            format!("superseded by {} while blocked by a freeze", by.id.short());
         let put = Op::Put { object: Object::of(&commit)?, expect: Expect::Any, part: Part::Status };
         commands.push(Command::Write(vec![put]));
         commands.push(Command::Enqueue(OutboxItem::Note(name)));
@@ -209,7 +210,7 @@ pub(crate) fn displaced(view: &View, by: &CommitName) -> Result<Vec<Command>, Ob
     Ok(commands)
 }
 
-/// The `Commit` object of a commit that a freeze holds.
+/// The `Commit` object of a commit that is blocked by a freeze.
 pub(crate) fn held(
     view: &View,
     candidate: &Candidate,

@@ -1,6 +1,6 @@
-//! The workloads of a source that are not at their desired state. The crate `health` judges each
-//! workload; this module adds what only a commit knows: its files, its hooks, and the objects that
-//! it has but the cluster lacks.
+//! The workloads of a source that are not at their desired state. The `health` crate evaluates each
+//! workload; this module adds commit-specific information: files, hooks, and objects that are in
+//! the commit but missing from the cluster.
 
 use controller_core::{pods, revisions, revisions::REVISION};
 use health::Shortfall;
@@ -44,7 +44,7 @@ pub(crate) struct Waiting {
     /// Whether the workload will not become ready by itself.
     pub(crate) failed: bool,
     pub(crate) reason: String,
-    /// The time since which the workload has had fewer available pods than it needs.
+    /// The time since which the workload has had fewer available pods than required.
     pub(crate) away_since: Option<Timestamp>,
     pub(crate) problem: Problem,
 }
@@ -95,7 +95,7 @@ fn shortfall(view: &View, key: &Key) -> Option<Shortfall> {
         return (ending == Ending::Failed).then(|| Shortfall::failure("Failed", "has failed"));
     }
     let Some(object) = view.object(key) else {
-        let text = "is not there: it was deleted and the commit still has it";
+        let text = "not found: it was deleted but is still defined in the commit";
         let unavailable_since = Some(Timestamp(0));
         return Some(Shortfall { unavailable_since, ..Shortfall::in_progress(text) });
     };
@@ -103,9 +103,9 @@ fn shortfall(view: &View, key: &Key) -> Option<Shortfall> {
     if !view.is_hook(key) || order(object).hook.is_none() {
         return shortfall;
     }
-    // A hook has to end, and is never unavailable.
+    // A hook must run to completion, and is never unavailable.
     let is_running = object.view::<Pod>().is_some_and(|pod| pods::phase(pod) != "Succeeded");
     let shortfall =
-        shortfall.or_else(|| is_running.then(|| Shortfall::in_progress("has not ended")))?;
+        shortfall.or_else(|| is_running.then(|| Shortfall::in_progress("has not completed")))?;
     Some(Shortfall { unavailable_since: None, ..shortfall })
 }

@@ -1,7 +1,7 @@
-//! Deletes hooks that have ended, according to their delete policy.
+//! Deletes finished hooks according to their delete policy.
 //!
-//! `order` decides when hooks run, and `intake` creates them again for each commit. A deleted hook
-//! does not count as drift: State remembers its result.
+//! `order` decides when hooks run, and `intake` recreates them for each commit. A deleted hook does
+//! not count as drift: State keeps its result.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use kinds::Commit;
 use model::Key;
 use state::{Change, Ending, View};
 
-/// Deletes hooks that have ended.
+/// Deletes finished hooks.
 pub const CONTROLLER: Controller = Controller { name: "hook-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {

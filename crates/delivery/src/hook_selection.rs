@@ -89,7 +89,8 @@ fn runs_for_another_commit(view: &View, key: &Key) -> bool {
     let commit = origin.rollouts.last().and_then(|id| view.commit_of(&origin.source, id));
     commit.is_some_and(|commit| {
         rollout::is_open(&commit.status)
-            // A person rolls back the running commit; the cluster, a commit that has failed.
+            // A manual rollback reverts the applied commit; an automatic one reverts a failed
+            // commit.
             && view.due_reverts().any(|(_, bad)| bad.source == origin.source)
     })
 }

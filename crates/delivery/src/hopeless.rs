@@ -1,21 +1,22 @@
-//! Decides whether the pods of a version will not become ready by themselves, so that the rollout
-//! can fail before its deadline.
+//! Decides whether the pods of a version cannot become ready without intervention, so that the
+//! rollout can fail before its deadline.
 //!
-//! This is the case when no pod of the version is ready, and one of them has a hopeless container:
-//! it was restarted `RESTARTS_MAX` times, or its image could not be pulled `PULLS_MAX` times,
-//! or the node could not create it within `BLOCKED_SECONDS` for a known reason. The node reports
-//! each attempt, so in a slow cluster the decision only comes later.
+//! This is the case when no pod of the version is ready and one of them has an unrecoverable
+//! container: it was restarted `RESTARTS_MAX` times, its image pull failed `PULLS_MAX` times, or
+//! the node could not create it within `BLOCKED_SECONDS` for a known reason. The node reports each
+//! attempt, so a slow cluster only delays the decision.
 
 use controller_core::{Inputs, pods};
 use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use model::{Object, Timestamp};
 use state::View;
 
-/// Restarts after which a container counts as hopeless. The pauses before them are at least 0, 10,
-/// 20 and 40 seconds, so a container that waits for another one has had more than a minute.
+/// Restarts after which a container is considered unrecoverable. The backoff delays before them are
+/// at least 0, 10, 20 and 40 seconds, so a container that waits for another one has had more than a
+/// minute.
 const RESTARTS_MAX: i32 = 4;
 
-/// Failed pulls after which an image counts as hopeless; the pauses are the same as between
+/// Failed pulls after which an image is considered unavailable; the backoff is the same as for
 /// restarts.
 const PULLS_MAX: i32 = 4;
 
@@ -24,18 +25,18 @@ const PULLS_MAX: i32 = 4;
 /// appear.
 const BLOCKED_SECONDS: i64 = 60;
 
-/// The reasons of waiting containers that further attempts do not solve.
+/// Container waiting reasons that retries do not resolve.
 const BLOCKED: [&str; 3] = ["CreateContainerConfigError", "ErrImageNeverPull", "InvalidImageName"];
 
 /// Whether the pods of a version can still become ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outlook {
+pub enum ReadinessForecast {
     /// The pods may still become ready; at this time, they must be checked again even if no object
     /// changes.
     Open(Option<Timestamp>),
     /// The pods will not become ready.
     Hopeless {
-        /// The reason, in one word of Kubernetes.
+        /// The one-word Kubernetes reason.
         reason: String,
         /// The number of failed attempts, as text.
         text: String,
@@ -43,39 +44,41 @@ pub enum Outlook {
 }
 
 /// Checks the pods of one version.
-pub fn outlook(view: &View, all: &[&Object], inputs: &Inputs<'_>) -> Outlook {
+pub fn outlook(view: &View, all: &[&Object], inputs: &Inputs<'_>) -> ReadinessForecast {
     let pods: Vec<(&Object, &Pod)> = all
         .iter()
         .filter_map(|o| Some((*o, o.view::<Pod>()?)))
         .filter(|(object, pod)| pods::is_active(object, pod))
         .collect();
     if pods.iter().any(|(_, pod)| pods::is_ready(pod)) {
-        return Outlook::Open(None);
+        return ReadinessForecast::Open(None);
     }
     let mut again: Option<Timestamp> = None;
     for (object, pod) in pods {
         match of_pod(view, object, pod, inputs) {
-            Outlook::Open(at) => again = again.into_iter().chain(at).min(),
+            ReadinessForecast::Open(at) => again = again.into_iter().chain(at).min(),
             hopeless => return hopeless,
         }
     }
-    Outlook::Open(again)
+    ReadinessForecast::Open(again)
 }
 
-fn of_pod(view: &View, object: &Object, pod: &Pod, inputs: &Inputs<'_>) -> Outlook {
-    let Some(health::Cause { reason, .. }) = health::cause(pod) else { return Outlook::Open(None) };
-    let hopeless = |text: String| Outlook::Hopeless { reason: reason.clone(), text };
+fn of_pod(view: &View, object: &Object, pod: &Pod, inputs: &Inputs<'_>) -> ReadinessForecast {
+    let Some(health::Cause { reason, .. }) = health::cause(pod) else {
+        return ReadinessForecast::Open(None);
+    };
+    let hopeless = |text: String| ReadinessForecast::Hopeless { reason: reason.clone(), text };
     let restarts = containers(pod).filter(|c| !c.ready).map(|c| c.restart_count).max().unwrap_or(0);
-    // For a Job, its own limit decides about restarts.
+    // A Job's own limit applies to its restarts.
     let of_job = object.owners().iter().any(|o| o.kind == "Job");
     if reason == "CrashLoopBackOff" && restarts >= RESTARTS_MAX && !of_job {
-        return hopeless(format!("given up after {restarts} restarts"));
+        return hopeless(format!("gave up after {restarts} restarts"));
     }
     if reason == "ImagePullBackOff" {
         let pulls = pulls(view, object);
         return match pulls >= PULLS_MAX {
-            true => hopeless(format!("given up after {pulls} pulls")),
-            false => Outlook::Open(None),
+            true => hopeless(format!("gave up after {pulls} failed pulls")),
+            false => ReadinessForecast::Open(None),
         };
     }
     let scheduled = pods::condition(pod, "PodScheduled").filter(|c| c.status == "True");
@@ -83,9 +86,9 @@ fn of_pod(view: &View, object: &Object, pod: &Pod, inputs: &Inputs<'_>) -> Outlo
     let since = since.filter(|_| BLOCKED.contains(&reason.as_str()));
     match since.map(|since| inputs.after_leader(since, BLOCKED_SECONDS)) {
         Some(until) if until <= inputs.now => {
-            hopeless(format!("given up after {BLOCKED_SECONDS} seconds"))
+            hopeless(format!("gave up after {BLOCKED_SECONDS} seconds"))
         }
-        until => Outlook::Open(until),
+        until => ReadinessForecast::Open(until),
     }
 }
 

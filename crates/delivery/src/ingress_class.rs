@@ -22,8 +22,8 @@ pub(crate) fn unknown(
         line: desired.origin.line,
         field: "spec.ingressClassName".to_owned(),
         message: format!(
-            "{class} does not exist, so every node serves {key} to all its clients: add the class, \
-             or restrict the addresses with allowlist-source-range"
+            "{class} does not exist, so every node serves {key} to all clients: add the class, or restrict client \
+             addresses with allowlist-source-range"
         ),
     })
 }

@@ -1,4 +1,4 @@
-//! Decides whether a rendered commit is admitted, and which objects it changes.
+//! Decides whether a rendered commit is accepted, and which objects it changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,8 +39,7 @@ use crate::{
     storage,
 };
 
-/// Whether the newest commit of a source is new: it does not run, was not refused, has not failed,
-/// and is not held.
+/// Whether the latest commit of a source is new: it is not applied, rejected, failed or held.
 pub fn is_news(view: &View, source: &str, tip: &CommitId, now: Timestamp) -> bool {
     let head = view.head_of(source).and_then(|head| view.commit_of(source, &head.commit));
     let unpushed = head.and_then(|head| head.status.unpushed.as_ref());
@@ -64,7 +63,7 @@ pub fn is_news(view: &View, source: &str, tip: &CommitId, now: Timestamp) -> boo
 }
 
 /// Compares a commit's rendered files with a View. `suspects` are the keys that may differ from
-/// State (all when absent); `problems` were found while the files were read.
+/// State (all keys if `None`); `problems` were found while reading the files.
 pub fn candidate(
     view: &View,
     source: &GitSourceSpec,
@@ -85,7 +84,7 @@ pub fn candidate(
     let kinds = kinds(view, name, manifests);
     let manifests = &manifests.with_custom(&kinds, &mut custom);
     let scaled = autoscaled(view, name, manifests);
-    // Without its autoscaler, a workload gets the number of pods in its file again.
+    // Without its autoscaler, a workload returns to the replica count in its file.
     let open = view.origins_in(name).filter(|(_, origin)| origin.open).map(|(key, _)| key);
     custom.extend(open.chain(scaled.keys()).cloned());
     // Hooks run again, even when they have not changed.
@@ -182,7 +181,8 @@ pub fn candidate(
     candidate
 }
 
-/// The problems of objects that are too large for a log entry, which also has the commit's record.
+/// The problems of objects that are too large for a Raft log entry, which also has the commit's
+/// record.
 fn too_large(view: &View, candidate: &Candidate) -> Vec<Problem> {
     let is_alone = |desired: &DesiredObject| desired.object.bytes().len() > ENTRY_BYTES_MAX / 2;
     if !candidate.wanted.iter().any(is_alone) {
@@ -198,7 +198,9 @@ fn too_large(view: &View, candidate: &Candidate) -> Vec<Problem> {
         Some(Problem {
             file: largest.origin.file.clone(),
             line: largest.origin.line,
-            message: format!("{key} has {bytes} bytes, and the log takes {room}: split it"),
+            message: format!(
+                "{key} is {bytes} bytes, but only {room} fit in a Raft log entry: split it"
+            ),
             ..Problem::default()
         })
     };
@@ -236,7 +238,7 @@ pub fn options(view: &View, source: &str) -> render::Options {
     render::Options { live_namespaces: foreign_namespaces(view, source) }
 }
 
-/// The objects of a commit: only those in `suspects`, or all when it is absent.
+/// The objects of a commit: only those in `suspects`, or all if it is `None`.
 fn wanted(
     manifests: &Manifests,
     source: &str,
@@ -267,8 +269,8 @@ fn wanted(
     }
 }
 
-/// The workloads that an autoscaler names, and whether the commit leaves their number of pods open.
-/// The autoscaler is in the commit, in another source, or in no file.
+/// The workloads that an autoscaler targets, and whether the commit leaves their replica count
+/// unset. The autoscaler may be in the commit, in another source, or not in Git.
 fn autoscaled(view: &View, source: &str, manifests: &Manifests) -> BTreeMap<Key, bool> {
     let kind = GroupKind::of::<HorizontalPodAutoscaler>();
     let others = view.of_kind(&kind, None);
@@ -299,7 +301,7 @@ fn is_applied(view: &View, desired: &DesiredObject) -> bool {
     }
 }
 
-/// The warning about a Secret that everybody can read in Git, with the command that seals it.
+/// The warning about an unencrypted Secret in Git, with the command that seals it.
 fn readable(desired: &DesiredObject) -> Option<Problem> {
     let (key, origin) = (desired.object.key(), &desired.origin);
     let secret = desired.object.view::<Secret>()?;
@@ -311,11 +313,11 @@ fn readable(desired: &DesiredObject) -> Option<Problem> {
     let remedy = match &origin.made_by {
         None => format!("seal it with `mainstay seal --in-place {file}`"),
         Some(_) => {
-            "write a manifest of it, seal that with `mainstay seal`, and name it in resources"
+            "write it as a manifest, seal that with `mainstay seal`, and list it in resources"
                 .to_owned()
         }
     };
-    let message = format!("everybody who reads the repository reads {key}: {remedy}");
+    let message = format!("{key} is readable by anyone with access to the repository: {remedy}");
     Some(Problem { file, line: origin.line, message, ..Problem::default() })
 }
 
@@ -342,13 +344,14 @@ fn removed(
     (gone, owned)
 }
 
-/// The command that writes the newest commit of the remote into the GitSource; `None` when the
-/// GitSource has it already.
+/// The command that writes the remote's latest commit to the GitSource; `None` if the GitSource
+/// already has it.
 ///
-/// `look` is the outcome of the last fetch; a failure has a reason in one word, and a sentence.
+/// `look` is the result of the last fetch; a failure has a one-word reason and a message.
 pub fn update_source_status(
     view: &View,
-    (name, spec): (&str, &GitSourceSpec),
+    name: &str,
+    spec: &GitSourceSpec,
     tip: Option<&CommitId>,
     look: Result<(), (&str, String)>,
     now: Timestamp,
@@ -446,7 +449,7 @@ fn as_it_is(
     known.map(|known| record(candidate, known.status.clone())).transpose()
 }
 
-/// The problems for which State would refuse a commit that has passed all other checks, such as a
+/// The problems for which State would reject a commit that has passed all other checks, such as a
 /// change to an immutable field or a port that is taken.
 pub fn trial(view: &View, candidate: &Candidate) -> Vec<Problem> {
     let problem = |message: String| vec![Problem { message, ..Problem::default() }];
@@ -471,7 +474,7 @@ pub fn again(facts: &mut Facts) {
     }
 }
 
-/// The commands that adopt the commit, in parts that fit in log entries.
+/// The commands that adopt the commit, in parts that fit in Raft log entries.
 fn adopt(
     view: &View,
     candidate: &Candidate,
@@ -503,7 +506,7 @@ fn adopt(
     crate::removal_parts::split_removals(chunks.into_iter().enumerate().map(adopt).collect())
 }
 
-/// The commands that record why a commit was refused; they change none of its objects.
+/// The commands that record why a commit was rejected; they change none of its objects.
 pub fn refuse(
     view: &View,
     candidate: &Candidate,
@@ -515,7 +518,7 @@ pub fn refuse(
         commands = source_policy::refused(view, candidate, problems.clone(), now)?;
         let known = view.commit(&candidate.name());
         if known.is_some_and(|known| known.status.timings.admitted_at.is_some()) {
-            // The commit was admitted before, and its record keeps the outcome.
+            // The commit was accepted before, and its record keeps the outcome.
             return Ok(commands);
         }
     }

@@ -1,10 +1,10 @@
-//! The life of a commit: it is accepted or refused as a whole, followed until it is healthy, and
-//! reverted when it fails.
+//! The lifecycle of a commit: it is accepted or rejected as a whole, tracked until it is healthy,
+//! and reverted if it fails.
 //!
-//! In: a rendered commit or Git's facts of a source, and a View. Out: the commands that make a
-//! commit the head, the state of each [`Commit`], and the notes and notices to send. Called by the
-//! loops of `server`; the work queue of `controllers` calls the controllers. Never here: reading
-//! Git, running pods.
+//! In: a rendered commit or a source's Git metadata, and a View. Out: the commands that make a
+//! commit the head, the state of each [`Commit`], and the notes and notifications to send. Called
+//! by the loops of `server`; the work queue of `controllers` calls the controllers. Not here:
+//! reading Git, running pods.
 
 pub mod approval;
 pub mod candidate;

@@ -1,38 +1,38 @@
-//! Decides which notices about commits the receivers still need (docs/adr/0026-notices.md).
+//! Decides which notifications about commits the receivers still need (docs/adr/0026-notices.md).
 
 use kinds::NoticeKind;
 use model::{CommitName, Timestamp};
 use state::{Command, Notice, OutboxItem, View};
 
-/// Most notices that wait for one receiver; above this number, the oldest are dropped. A cluster
-/// makes a few for each commit.
+/// Maximum number of pending notifications per receiver; beyond this, the oldest are dropped. Each
+/// commit generates a few.
 const WAITING_MAX: usize = 1000;
 
-/// Most characters of the message in a notice.
+/// Maximum number of characters of the message in a notification.
 const MESSAGE_CHARS_MAX: usize = 500;
 
-/// A receiver of notices.
+/// A receiver of notifications.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoticeReceiver {
+pub struct NotificationReceiver {
     /// The name of the receiver in the servers' configuration.
     pub name: String,
     /// The format that the receiver understands.
     pub kind: NoticeKind,
 }
 
-impl NoticeReceiver {
-    /// Whether the receiver gets notices of a commit: a Git host that shows statuses only has the
-    /// repository of the main source.
+impl NotificationReceiver {
+    /// Whether the receiver is notified about a commit: a Git host that shows commit statuses only
+    /// has the main source's repository.
     fn hears(&self, commit: &CommitName) -> bool {
         commit.is_main() || matches!(self.kind, NoticeKind::Webhook | NoticeKind::Slack)
     }
 }
 
-/// The commands that put notices into the outbox for commits whose notes are due, and that drop
-/// notices for receivers that no longer exist or want them.
+/// The commands that put notifications into the outbox for commits whose notes are due, and that
+/// drop notifications for receivers that no longer exist or want them.
 pub fn notices(
     view: &View,
-    receivers: &[NoticeReceiver],
+    receivers: &[NotificationReceiver],
     notes: &[(u64, CommitName)],
     now: Timestamp,
 ) -> Vec<Command> {
@@ -44,7 +44,7 @@ pub fn notices(
     });
     let mut commands: Vec<Command> = unknown.collect();
     for to in receivers {
-        let waiting: Vec<u64> = view.due_notices(&to.name).map(|(id, _)| id).collect();
+        let waiting: Vec<u64> = view.due_notifications(&to.name).map(|(id, _)| id).collect();
         let surplus = (waiting.len() + notes.len()).saturating_sub(WAITING_MAX);
         commands.extend(waiting.into_iter().take(surplus).map(Command::Done));
         let relevant = notes.iter().filter(|(_, commit)| to.hears(commit));
@@ -84,7 +84,7 @@ mod tests {
     fn git_hosts_are_notified_of_the_main_source_only_and_webhooks_of_all() {
         let id = CommitId::parse(&"a".repeat(40)).unwrap();
         let hears = |kind, source| {
-            let to = NoticeReceiver { name: "x".to_owned(), kind };
+            let to = NotificationReceiver { name: "x".to_owned(), kind };
             to.hears(&CommitName::new(source, &id))
         };
         for host in [NoticeKind::Github, NoticeKind::Gitlab, NoticeKind::Gitea] {

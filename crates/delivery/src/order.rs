@@ -3,7 +3,7 @@
 //! All objects of a commit are stored at once; only the start of its workloads is ordered. A
 //! workload that waits starts no pod and no rollout until the objects before it are at their
 //! desired state. These are the objects that it names (`depends-on`), and every workload of a lower
-//! wave in its chain: the same kustomization, or the plain files of the same top folder. The
+//! wave in its chain: the same kustomization, or the plain files of the same top directory. The
 //! objects that its pods use (a namespace, an account, a ConfigMap, a volume) are stored together
 //! with the workload, so they exist.
 //!
@@ -24,7 +24,7 @@ use state::{Change, DesiredObject, Origin, View};
 
 use crate::{health::is_current, rollout, rollout::RolloutOrder};
 
-/// The reason why a workload that has not started yet may not start; `None` when it may start.
+/// Why a workload that has not started yet is not allowed to start; `None` if it can start.
 ///
 /// The cost grows with the number of objects before the workload; for a wave above 0, with the
 /// number of workloads in its source.
@@ -40,7 +40,7 @@ pub fn hold(view: &View, object: &Object) -> Option<String> {
         return (!failed).then(|| "waits for the commit to fail".to_owned());
     }
     if own.hook.is_some() && origin.ended.is_some() {
-        return Some("has run with this commit before".to_owned());
+        return Some("has already run for this commit".to_owned());
     }
     let rollout = rollout::ordering(view, origin)?;
     if let Some(why) = hold_in_phase(view, key, &own, &rollout) {
@@ -62,8 +62,7 @@ pub fn hold(view: &View, object: &Object) -> Option<String> {
     Some(format!("waits for {other} of wave {wave}"))
 }
 
-/// The reason why a controller may not yet update a workload that runs already: hooks of its commit
-/// run first.
+/// Why a controller cannot update a running workload yet: the hooks of its commit run first.
 pub fn hold_back(view: &View, object: &Object) -> Option<String> {
     view.hooks().next()?;
     let rollout = rollout::ordering(view, view.origin(object.key())?)?;
@@ -105,7 +104,7 @@ pub(crate) fn has_failed(status: &CommitStatus) -> bool {
     }
 }
 
-/// The phase of an object. Objects that are no hooks belong to the phase `Sync`.
+/// The phase of an object. Objects that are not hooks belong to the `Sync` phase.
 fn phase(order: &Order) -> HookPhase {
     order.hook.map_or(HookPhase::Sync, |hook| hook.phase)
 }
@@ -215,7 +214,7 @@ pub fn waiters(change: &Change, view: &View) -> BTreeSet<Key> {
             let later = chain(view, origin, wave < 0).filter(|(_, other)| *other > wave);
             found.extend(later.map(|(other, _)| other.clone()));
         }
-        // The object no longer comes from Git, so no other object waits for it any more.
+        // The object no longer comes from Git, so no other object waits for it anymore.
         None if is_workload(key) && is_nobodys(change) => {
             found.extend(workloads(view).cloned());
         }
@@ -291,7 +290,7 @@ pub(crate) fn problems(
             !is_exempt && !manifests.contains(other) && (gone || view.object(other).is_none())
         };
         problems.extend(step.order.after.iter().filter(nowhere).map(|other| {
-            problem(step, format!("{key} waits for {other}, which does not exist: add it"))
+            problem(step, format!("{key} depends on {other}, which does not exist: add it"))
         }));
     }
     problems.extend(circle(&steps));
@@ -337,8 +336,8 @@ fn steps(
     steps
 }
 
-/// The problem of objects that wait for each other in a circle, at the first of them. One circle is
-/// enough to refuse the commit.
+/// The problem for a dependency cycle, reported at its first object. One cycle is enough to reject
+/// the commit.
 fn circle(steps: &BTreeMap<Key, OrderedObject>) -> Option<Problem> {
     let mut waves = Waves::new();
     for (key, step) in steps.iter().filter(|(key, _)| is_workload(key)) {
@@ -412,10 +411,7 @@ fn describe_circle(steps: &BTreeMap<Key, OrderedObject>, round: &[&Key]) -> Prob
     };
     let mut all: Vec<String> = round.iter().map(|key| name(key)).collect();
     all.extend(round.first().map(|first| first.to_string()));
-    let message = format!(
-        "{}: these objects wait for each other: remove one dependency",
-        all.join(" waits for ")
-    );
+    let message = format!("{}: dependency cycle: remove one dependency", all.join(" waits for "));
     match round.first().and_then(|first| steps.get(*first)) {
         Some(step) => problem(step, message),
         None => Problem { message, ..Problem::default() },
@@ -443,9 +439,9 @@ mod tests {
         };
         let mut steps: BTreeMap<Key, OrderedObject> = (0..COUNT).map(step).collect();
         assert_eq!(circle(&steps), None);
-        // Only the waves close this circle.
+        // Only the waves close this cycle.
         steps.get_mut(&key(COUNT / 2)).unwrap().order.after.clear();
         steps.get_mut(&key(0)).unwrap().order.after.push(key(COUNT / 2));
-        assert!(circle(&steps).unwrap().message.contains("wait for each other"));
+        assert!(circle(&steps).unwrap().message.contains("dependency cycle"));
     }
 }

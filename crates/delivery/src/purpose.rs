@@ -1,8 +1,8 @@
-//! The purpose of a commit, which its trailers record: an ordinary change, an operational write, or
-//! a rollback.
+//! The purpose of a commit, as recorded in its trailers: an ordinary change, an operational write,
+//! or a rollback.
 //!
-//! Everybody who may push can write these trailers. They grant nothing that such a person could not
-//! get by editing the manifests or by other trailers, and none of them allows deleting data.
+//! Anyone with push access can write these trailers. They grant nothing that could not be achieved
+//! by editing the manifests or using other trailers, and none of them allows deleting data.
 
 use k8s_openapi::api::{
     batch::v1::Job,
@@ -21,10 +21,10 @@ pub const REVERT_TRAILER: &str = "Mainstay-Reverts";
 /// The trailer of an operational write, with the kind of operation.
 pub const OPERATION_TRAILER: &str = "Mainstay-Operation";
 
-/// The trailer that names the program that made a commit.
+/// The trailer that identifies the client that created a commit.
 pub const VIA_TRAILER: &str = "Via";
 
-/// The value of [`VIA_TRAILER`] in a rollback that a person asked for.
+/// The value of [`VIA_TRAILER`] in a manual rollback.
 pub const VIA_ROLLBACK: &str = "mainstay rollback";
 
 /// The annotation that `kubectl rollout restart` sets in a pod template.
@@ -48,8 +48,8 @@ pub fn declared(trailers: &[(String, String)]) -> CommitPurpose {
     }
 }
 
-/// The purpose with which a commit is admitted. A commit that brings other commits with it is an
-/// ordinary change, whatever its own message says.
+/// The purpose with which a commit is accepted. A commit that arrives together with other commits
+/// is an ordinary change, regardless of its message.
 pub(crate) fn of(view: &View, facts: &Facts) -> CommitPurpose {
     let is_alone = view.head_of(&facts.spec.source).is_some_and(|head| {
         head.commit == facts.commit || facts.spec.parents == [head.commit.as_str()]

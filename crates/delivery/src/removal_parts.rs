@@ -1,5 +1,5 @@
-//! Moves the deletions of a large commit into parts of their own, so that every part fits in a log
-//! entry.
+//! Moves the deletions of a large commit into parts of their own, so that every part fits in a Raft
+//! log entry.
 
 use controller_core::size::{STEP_BYTES_MAX, chunks_by_bytes, key_bytes};
 use kinds::GitSource;
@@ -14,7 +14,7 @@ pub(crate) fn split_removals(mut parts: Vec<Adopt>) -> Vec<Command> {
     {
         let mut deletes = std::mem::take(&mut first.deletes);
         let left = std::mem::take(&mut first.left);
-        // A deleted source releases its objects, which a later part could not delete any more.
+        // A deleted source releases its objects, which a later part could not delete anymore.
         deletes.sort_by_key(Key::is::<GitSource>);
         let empty = Adopt { upserts: Vec::new(), ..first.clone() };
         let chunks = |keys: Vec<Key>| chunks_by_bytes(keys, STEP_BYTES_MAX, key_bytes);

@@ -13,7 +13,7 @@ use crate::intake;
 #[error("{0}")]
 pub struct RepositoryError(pub String);
 
-/// The facts of one Git commit.
+/// The metadata of a Git commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GitCommit {
     /// The id of the commit.
@@ -50,7 +50,8 @@ pub trait Repository {
         theirs: &CommitId,
     ) -> Result<Option<Vec<u8>>, RepositoryError>;
 
-    /// Stores the files of `parent` with these changes, as a commit that serves only to name them.
+    /// Stores the files of `parent` with these changes as a scratch commit, which only serves to
+    /// identify them.
     fn scratch(
         &mut self,
         parent: &CommitId,

@@ -1,4 +1,4 @@
-//! Builds the files of a commit that undoes earlier changes on top of the running commit.
+//! Builds the files of a commit that undoes earlier changes on top of the applied commit.
 //!
 //! The changes are first undone file by file, as `git revert` does. Where later commits changed the
 //! same lines, they are undone object by object, and the later commits keep the fields that they
@@ -20,11 +20,11 @@ use crate::{
     revert_safety::{Correction, Limits, Review},
 };
 
-/// Most rounds of corrections. Each one keeps what the objects of the round before need, and such
-/// chains are short: a workload, its ConfigMap, their Namespace.
+/// Maximum number of correction rounds. Each round keeps the dependencies of the previous round's
+/// objects, and such chains are short: a workload, its ConfigMap, their Namespace.
 const ROUNDS_MAX: usize = 8;
 
-/// Most objects that are edited one by one; each edit renders the changed files again.
+/// Maximum number of objects that are edited one by one; each edit renders the changed files again.
 const EDITS_MAX: usize = 200;
 
 /// One change to undo.
@@ -64,7 +64,7 @@ pub enum RevertError {
     Repository(#[from] RepositoryError),
 }
 
-/// The work on one rollback.
+/// Builds one rollback.
 pub(crate) struct RevertBuilder<'a> {
     pub(crate) repository: &'a mut dyn Repository,
     pub(crate) view: &'a View,
@@ -129,7 +129,7 @@ impl RevertBuilder<'_> {
         deleted.reverse();
         for key in written.into_iter().chain(deleted) {
             if !self.edit(&mut draft, &key, targets[&key].as_ref())? {
-                let reason = format!("{key} could not be edited: undo its change by hand");
+                let reason = format!("cannot edit {key}: revert its change manually");
                 draft.left_out.insert(key, reason);
             }
         }
@@ -185,7 +185,7 @@ impl RevertBuilder<'_> {
         Ok(missing.map(|(key, _)| key.clone()).collect())
     }
 
-    /// Takes the unsafe changes out of the draft; returns its objects.
+    /// Removes the unsafe changes from the draft; returns its objects.
     fn correct(
         &mut self,
         draft: &mut Draft,
@@ -209,7 +209,7 @@ impl RevertBuilder<'_> {
                 draft.left_out.insert(key, reason);
             }
         }
-        Err(RevertError::Impossible(format!("a change cannot be left out of the revert: {reason}")))
+        Err(RevertError::Impossible(format!("cannot exclude a change from the revert: {reason}")))
     }
 
     /// Leaves these files as the parent has them.

@@ -24,8 +24,8 @@ const ALLOW_DOWNGRADE: &str = "mainstay.io/allow-downgrade";
 pub(crate) struct Limits {
     /// The workloads that failed.
     pub(crate) failed: BTreeSet<Key>,
-    /// The workloads that were seen ready on a new image; `None` when a person asks for the
-    /// rollback, who may downgrade every workload.
+    /// The workloads that were seen ready on a new image; `None` for a manual rollback, which is
+    /// allowed to downgrade any workload.
     pub(crate) upgraded: Option<BTreeSet<Key>>,
     /// The only namespaces that may change; all when empty.
     pub(crate) namespaces: Vec<String>,
@@ -90,10 +90,12 @@ impl<'a> Review<'a> {
     ) -> Option<String> {
         let namespaces = &self.limits.namespaces;
         if !namespaces.is_empty() && !namespaces.iter().any(|name| *name == key.namespace) {
-            return Some(format!("{key} is outside the namespace of the hook that failed"));
+            return Some(format!("{key} is outside the namespace of the failed hook"));
         }
         if let Some(workload) = self.pinned.get(key).filter(|_| now.is_some()) {
-            return Some(format!("{key} is the configuration of {workload}, which stays"));
+            return Some(format!(
+                "{key} is the configuration of {workload}, which is not rolled back"
+            ));
         }
         if let Some(user) = users.get(key) {
             return Some(format!("{key} is still needed by {user}"));
@@ -101,21 +103,24 @@ impl<'a> Review<'a> {
         let (now, next) = now.zip(next)?;
         if deletion::is_volume(key) && self.limits.upgraded.is_some() {
             let fields = Delta::between(&now.value(), &next.value()).fields().join(", ");
-            return Some(format!("{key} keeps {fields}: an automatic rollback changes no volume"));
+            return Some(format!(
+                "{key} keeps {fields}: automatic rollbacks do not change volumes"
+            ));
         }
         self.is_downgrade(now, next).then(|| {
             format!(
-                "{key} keeps its new version, which was ready and may have converted its data; the \
-                 annotation {ALLOW_DOWNGRADE}: \"true\" allows the downgrade"
+                "{key} keeps its new version, which became ready and may have migrated its data; set the \
+                 annotation {ALLOW_DOWNGRADE}: \"true\" to allow the downgrade"
             )
         })
     }
 
-    /// Whether a workload would run another program on data that its present one has opened.
+    /// Whether a workload would run a different image or command on data that its current version
+    /// has opened.
     fn is_downgrade(&self, now: &Object, next: &Object) -> bool {
         let Some(upgraded) = &self.limits.upgraded else { return false };
         let key = now.key();
-        // A Job has done its work, and its predecessor is not started on the data for good.
+        // A Job has completed, and its predecessor would not keep running on the data.
         if key.is::<Job>() || !kinds::is_workload(key) || !template::has_claims(now) {
             return false;
         }
@@ -150,7 +155,7 @@ impl<'a> Review<'a> {
         users
     }
 
-    /// The object without the changes that the cluster would reject or that would delete claims;
+    /// The object without the changes that the cluster would reject or that would delete PVCs;
     /// `None` if it has no such changes.
     fn without_forbidden_fields(&self, now: &Object, next: &Object) -> Option<Correction> {
         let key = now.key();
@@ -175,7 +180,7 @@ impl<'a> Review<'a> {
             }
         }
         let reason = format!(
-            "{key} keeps {}: changing it back is not allowed, or would delete a claim",
+            "{key} keeps {}: reverting the change is not allowed or would delete a PVC",
             kept.join(", ")
         );
         (!kept.is_empty()).then_some(Correction { value: Some(value), reason })

@@ -23,10 +23,11 @@ use crate::{
     rollback_preview, rollout, unpushed,
 };
 
-/// Most commits of one push that are examined one by one; a longer push is undone as a whole.
+/// Maximum number of commits of one push that are examined one by one; a longer push is undone as a
+/// whole.
 const PUSH_COMMITS_MAX: usize = 100;
 
-/// Most lines of one list in a commit message.
+/// Maximum number of lines of one list in a commit message.
 const LINES_MAX: usize = 50;
 
 /// A rollback that is ready to be committed.
@@ -40,13 +41,13 @@ pub struct Rollback {
     pub message: String,
     /// The changes that it does not undo, with the reasons.
     pub left_out: Vec<Problem>,
-    /// For a manual rollback: what a person should know about its target.
+    /// For a manual rollback: what a user should know about its target.
     pub warnings: Vec<Problem>,
     /// The objects that it removes from Git and keeps in the cluster.
     pub retained: Vec<Key>,
     /// For an automatic rollback: the commit whose rollout failed.
     pub reverts: Option<CommitId>,
-    /// Why it is only pushed when a person asks for it.
+    /// Why it is only pushed on a user's request.
     pub held: Option<String>,
 }
 
@@ -74,7 +75,7 @@ pub fn automatic(
     let Some(failure) = &commit.status.failure else { return Ok(None) };
     let objects: BTreeSet<Key> = keys(&failure.objects).collect();
     let Some(faults) = faults(repository, view, bad, &objects)? else { return Ok(None) };
-    // An earlier release made `good` the running commit before it pushed the revert.
+    // An earlier release made `good` the applied commit before it pushed the revert.
     let went_back = commit.status.rollout.is_none() && failure.good == head.commit.as_str();
     let parent = if went_back { &bad.id } else { &head.commit };
     let directory = view.get::<GitSource>("", source).map_or("", |source| &source.spec.path);
@@ -88,7 +89,8 @@ pub fn automatic(
     let files = builder.build(&faults.undos)?;
     if files.changed.is_empty() {
         let reason = files.left_out.first().map(|problem| problem.message.as_str());
-        let reason = reason.unwrap_or("the commits at fault changed nothing that can be undone");
+        let reason = reason
+            .unwrap_or("the commits that caused the failure changed nothing that can be reverted");
         return Err(RevertError::Impossible(reason.to_owned()));
     }
     let held = if failure.revert == RevertState::Held {
@@ -136,7 +138,7 @@ struct Faults {
     commits: Vec<GitCommit>,
 }
 
-/// The changes at fault; `None` if a later commit has changed the failed objects.
+/// The changes that caused the failure; `None` if a later commit has changed the failed objects.
 fn faults(
     repository: &mut dyn Repository,
     view: &View,
@@ -189,7 +191,7 @@ fn faults(
     }
 }
 
-/// The changes at fault in a failure that an earlier release recorded: all since the good commit.
+/// The changes that caused a failure recorded by an earlier release: all since the good commit.
 fn earlier_release(view: &View, bad: &CommitName, failure: &CommitFailure) -> Option<Faults> {
     let (head, good) = (&view.head_of(&bad.source)?.commit, CommitId::parse(&failure.good)?);
     let undo = Undo { before: good.clone(), after: bad.id.clone(), only: None };
@@ -210,7 +212,7 @@ fn exemption(commit: &GitCommit) -> Option<String> {
     Some(format!("{} {reason}", commit.id.short()))
 }
 
-/// The Git commits that the cluster admitted in one step.
+/// The Git commits that the cluster accepted in one step.
 #[derive(Debug)]
 struct Push {
     /// The commits along first parents, newest first.
@@ -239,8 +241,8 @@ impl Push {
         Ok(Self { commits, fork, is_rewritten })
     }
 
-    /// The commits that changed one of the objects. A hook runs for the whole push, so all commits
-    /// are at fault for it.
+    /// The commits that changed one of the objects. A hook runs for the whole push, so its failure
+    /// is attributed to all commits.
     fn at_fault(
         &self,
         repository: &mut dyn Repository,
@@ -265,11 +267,13 @@ impl Push {
     }
 }
 
-/// The target of a manual rollback that names none: the newest commit before the running one whose
-/// rollout succeeded, or else the commit that ran before.
+/// The default target of a manual rollback: the latest commit before the applied one whose rollout
+/// succeeded, or else the previously applied commit.
 pub fn default_target(view: &View) -> Result<CommitId, RevertError> {
     let impossible = |text: String| Err(RevertError::Impossible(text));
-    let Some(head) = view.head() else { return impossible("no commit runs yet".to_owned()) };
+    let Some(head) = view.head() else {
+        return impossible("no commit has been applied yet".to_owned());
+    };
     let all = || view.commits_of(MAIN_SOURCE);
     let is_reverted_by_head = |commit: &Commit| {
         commit.status.failure.as_ref().is_some_and(|failure| {
@@ -279,7 +283,7 @@ pub fn default_target(view: &View) -> Result<CommitId, RevertError> {
     };
     if let Some((bad, ..)) = all().find(|(.., commit)| is_reverted_by_head(commit)) {
         return impossible(format!(
-            "{} already reverts {}; name a commit to go further back",
+            "{} already reverts {}; specify a commit to roll back further",
             head.commit.short(),
             bad.id.short()
         ));
@@ -329,7 +333,7 @@ pub fn manual(
     let files =
         builder.build(&[Undo { before: target.clone(), after: parent.clone(), only: None }])?;
     if repository.changed_files(parent, &files.files)?.is_empty() {
-        let same = format!("{} has the files of {}", parent.short(), target.short());
+        let same = format!("{} has the same files as {}", parent.short(), target.short());
         let reason = files.left_out.first().map_or(same, |problem| problem.message.clone());
         return Err(RevertError::Impossible(reason));
     }

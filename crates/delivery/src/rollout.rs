@@ -1,8 +1,9 @@
 //! Which rollout a workload belongs to.
 //!
 //! The [`Origin`] of a workload lists the commits that changed its pod template since it was last
-//! ready; that of a ConfigMap or Secret, the commits that changed its data. The newest of these
-//! commits is judged by the workload, and all of them are at fault if it fails.
+//! ready; that of a ConfigMap or Secret lists the commits that changed its data. The workload
+//! determines the health of the latest of these commits, and its failure is attributed to all of
+//! them.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ use state::{DesiredObject, Origin, View};
 
 use crate::{health, template};
 
-/// Most commits that an object lists; older ones are not reverted with it.
+/// Maximum number of commits that an object lists; older ones are not reverted with it.
 const COMMITS_MAX: usize = 16;
 
 /// The list for the [`Origin`] of an object that a commit with this purpose writes.
@@ -88,7 +89,7 @@ pub(crate) fn awaits_rollback(status: &CommitStatus) -> bool {
     })
 }
 
-/// Whether a commit was admitted as an operational write.
+/// Whether a commit was accepted as an operational write.
 pub(crate) fn is_operation(commit: &Commit) -> bool {
     commit.status.rollout.as_ref().is_some_and(|r| r.purpose == CommitPurpose::Operation)
 }
@@ -101,7 +102,7 @@ pub(crate) fn is_open(status: &CommitStatus) -> bool {
 /// The rollout that a workload belongs to.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
-    /// The commit that is judged by the workload.
+    /// The commit whose health the workload determines.
     pub(crate) owner: CommitId,
     /// All commits that changed the workload or its configuration since it was last ready.
     pub(crate) commits: BTreeSet<CommitId>,
@@ -172,7 +173,7 @@ pub(crate) fn ordering<'a>(view: &'a View, origin: &Origin) -> Option<RolloutOrd
         let status = &view.commit_of(&origin.source, id)?.status;
         let order = |succeeded| RolloutOrder { admitted_at: status.timings.admitted_at, succeeded };
         let Some(rollout) = &status.rollout else {
-            // An earlier release admitted the commit.
+            // An earlier release accepted the commit.
             return (!has_been_healthy(status)).then(|| order(&[]));
         };
         let is_ordered = match rollout.state {

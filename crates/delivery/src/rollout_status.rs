@@ -1,4 +1,4 @@
-//! Judges the rollout of a commit by the workloads and hooks that belong to it.
+//! Evaluates the rollout of a commit from its workloads and hooks.
 
 use controller_core::{Inputs, condition::WAITING};
 use kinds::{
@@ -12,13 +12,13 @@ use crate::{
     failure::FailedWorkload,
     health::{Waiting, has_pods, version},
     hopeless,
-    hopeless::Outlook,
+    hopeless::ReadinessForecast,
     rollout,
     rollout::Membership,
 };
 
-/// Most workloads that a rollout records as upgraded; for further ones, a rollback sees only the
-/// pods that are ready at its time.
+/// Maximum number of workloads that a rollout records as upgraded; for further ones, a rollback
+/// sees only the pods that are ready at its time.
 const UPGRADED_MAX: usize = 1000;
 
 /// A workload that is not ready, and the rollout that it belongs to.
@@ -27,7 +27,7 @@ pub(crate) struct Unready {
     pub(crate) membership: Option<Membership>,
 }
 
-/// The end of a commit's time to become healthy.
+/// The deadline for a commit to become healthy.
 pub(crate) fn deadline(status: &CommitStatus, since: Timestamp, inputs: &Inputs<'_>) -> Timestamp {
     let seconds = status.deadline_seconds.unwrap_or(inputs.timing.commit_deadline_seconds);
     inputs.after_leader(status.timings.admitted_at.map_or(since, Timestamp), seconds)
@@ -108,8 +108,8 @@ fn early_failure<'a>(
         |object: &&Object| waiting.reason != WAITING && has_pods(object, i64::MAX) != Some(false);
     let object = view.object(&waiting.key).filter(has_started).ok_or(None)?;
     match hopeless::outlook(view, &version(view, object), inputs) {
-        Outlook::Open(at) => Err(at),
-        Outlook::Hopeless { reason, text } => {
+        ReadinessForecast::Open(at) => Err(at),
+        ReadinessForecast::Hopeless { reason, text } => {
             let mut workload = FailedWorkload::new(waiting, membership, &reason);
             workload.problem.message += &format!("; {text}");
             Ok(workload)
@@ -140,7 +140,7 @@ fn fail(
     if let Some(message) = failure::message(name, status) {
         status.message = message;
     } else if may_revert && has_base && failure::policy(view, name, status) != OnFailure::Ignore {
-        let why = "no failed workload has an earlier version that is known to work";
+        let why = "no failed workload has an earlier known-good version";
         status.warnings.insert(0, failure::skipped(&name.id, why));
     }
 }

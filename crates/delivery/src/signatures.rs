@@ -3,7 +3,7 @@
 use kinds::{VerifyMode, VerifySpec};
 use model::{CommitId, Problem, Signature, SignedCommit};
 
-/// The relation of a tip to the running commit.
+/// The relation of a tip to the applied commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Descent {
     /// The head is an ancestor of the tip, or there is no head.
@@ -20,11 +20,11 @@ pub fn follows(descent: Descent, head: Option<&CommitId>) -> Option<Problem> {
     let message = match descent {
         Descent::Follows => return None,
         Descent::Older => format!(
-            "is older than {head}, which runs: to go back, push a commit on top of it (git revert)"
+            "is older than the applied commit {head}: to roll back, push a new commit on top of it (git revert)"
         ),
         Descent::Rewritten => format!(
-            "does not follow {head}, which runs: history was rewritten; put the change on top of \
-             it, or allow this with fastForwardOnly: false"
+            "is not a descendant of the applied commit {head}: history was rewritten; rebase the change onto it, \
+             or set fastForwardOnly: false"
         ),
     };
     Some(Problem { message, ..Problem::default() })
@@ -35,8 +35,8 @@ pub fn follows(descent: Descent, head: Option<&CommitId>) -> Option<Problem> {
 pub fn validate(spec: &VerifySpec, commits: Option<&[SignedCommit]>) -> Vec<Problem> {
     let problem = |message: String| Problem { message, ..Problem::default() };
     let Some(commits) = commits else {
-        let text = "has more new commits than are checked at once: name the newest one that needs \
-                    no signature in verify.since";
+        let text = "has too many new commits to verify: set verify.since to the newest commit that does not need a \
+             signature";
         return vec![problem(text.to_owned())];
     };
     let checked = match spec.mode {
@@ -65,20 +65,23 @@ pub fn validate(spec: &VerifySpec, commits: Option<&[SignedCommit]>) -> Vec<Prob
 
 /// The reason why the tip does not approve all new commits with another key; `None` when it does.
 fn unapproved(commits: &[SignedCommit]) -> Option<String> {
-    let how = "have somebody else push: git commit --allow-empty -S -m 'Approve …', or a signed \
-               merge";
+    let how = "ask someone else to push an approval: git commit --allow-empty -S -m 'Approve …', or a signed merge";
     let tip = commits.first()?;
     if tip.adds {
         let (commit, subject) = (tip.commit.short(), &tip.subject);
-        return Some(format!("commit {commit} ({subject}) needs an approval: {how}"));
+        return Some(format!("commit {commit} ({subject}) requires approval: {how}"));
     }
     let key = |signed: &SignedCommit| signed.by.as_ref().ok().map(|by: &Signature| by.key.clone());
     let by = key(tip);
     let own = commits.iter().find(|c| c.adds && (key(c).is_none() || key(c) == by))?;
     let (commit, subject) = (own.commit.short(), &own.subject);
     Some(match key(own) {
-        Some(_) => format!("commit {commit} ({subject}) is approved by its own key: {how}"),
-        None => format!("commit {commit} ({subject}) is not signed, so nobody else can approve it"),
+        Some(_) => format!(
+            "commit {commit} ({subject}) is approved with the same key that signed it: {how}"
+        ),
+        None => format!(
+            "commit {commit} ({subject}) is not signed, so it cannot be approved by someone else"
+        ),
     })
 }
 
@@ -127,15 +130,30 @@ mod tests {
     fn approval_must_be_the_last_signature_and_use_a_different_key() {
         check(VerifyMode::All, true, "b a+", &[]);
         check(VerifyMode::All, true, "b a+ a+", &[]);
-        check(VerifyMode::All, true, "a+", &["change 0) needs an approval"]);
-        check(VerifyMode::All, true, "a a+", &["change 1) is approved by its own key"]);
+        check(VerifyMode::All, true, "a+", &["change 0) requires approval"]);
+        check(
+            VerifyMode::All,
+            true,
+            "a a+",
+            &["change 1) is approved with the same key that signed it"],
+        );
         // An approval does not cover later commits.
-        check(VerifyMode::All, true, "a+ b a+", &["change 0) needs an approval"]);
-        check(VerifyMode::All, true, "b a+ b+", &["change 2) is approved by its own key"]);
+        check(VerifyMode::All, true, "a+ b a+", &["change 0) requires approval"]);
+        check(
+            VerifyMode::All,
+            true,
+            "b a+ b+",
+            &["change 2) is approved with the same key that signed it"],
+        );
         check(VerifyMode::Head, true, "b -+", &["change 1) is not signed"]);
         // A tag counts like any other signature: its signer approves the commits.
         check(VerifyMode::Tag, true, "b a+ a+", &[]);
-        check(VerifyMode::Tag, true, "a a+", &["change 1) is approved by its own key"]);
+        check(
+            VerifyMode::Tag,
+            true,
+            "a a+",
+            &["change 1) is approved with the same key that signed it"],
+        );
     }
 
     #[test]

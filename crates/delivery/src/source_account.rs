@@ -1,11 +1,11 @@
-//! The service account of a source: a commit may change only what the account could change through
-//! the API, and may grant only the rights that the account could grant there.
+//! The service account of a source: a commit can only change what the account could change through
+//! the API, and can only grant the permissions that the account could grant there.
 
 use std::collections::BTreeMap;
 
 use admission::{
     escalation, rbac,
-    rbac::{ResourceRequest, What, Who},
+    rbac::{RbacUser, ResourceRequest, What},
 };
 use k8s_openapi::api::rbac::v1::{
     ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef,
@@ -14,7 +14,7 @@ use kinds::GitSourceSpec;
 use model::{Key, Object, Problem};
 use state::{DesiredObject, Origin, View};
 
-/// The problems of changes that the service account of the source may not make.
+/// The problems for changes that the source's service account is not allowed to make.
 pub(crate) fn not_allowed<'a>(
     view: &View,
     spec: &GitSourceSpec,
@@ -58,11 +58,11 @@ impl<'a> Account<'a> {
         Self { view, name: format!("system:serviceaccount:{namespace}:{name}"), groups }
     }
 
-    fn who(&self) -> Who<'_> {
-        Who { name: &self.name, groups: &self.groups }
+    fn who(&self) -> RbacUser<'_> {
+        RbacUser { name: &self.name, groups: &self.groups }
     }
 
-    /// Whether the account lacks a verb for an object, with the rights that it has in `namespace`.
+    /// Whether the account is denied a verb on an object, given its permissions in `namespace`.
     fn is_denied(&self, verb: &str, key: &Key, namespace: &str) -> bool {
         self.view.kinds().lookup(&key.kind).is_some_and(|info| {
             let request = ResourceRequest {
@@ -76,10 +76,14 @@ impl<'a> Account<'a> {
         })
     }
 
-    /// The reason why the account may not use a verb on an object; `None` when it may.
+    /// Why the account is not allowed to use a verb on an object; `None` if it is allowed.
     fn refusal(&self, verb: &str, key: &Key) -> Option<String> {
-        self.is_denied(verb, key, &key.namespace)
-            .then(|| format!("{} may not {verb} {key}: bind it to a role that may", self.name))
+        self.is_denied(verb, key, &key.namespace).then(|| {
+            format!(
+                "{} is not allowed to {verb} {key}: bind it to a role with that permission",
+                self.name
+            )
+        })
     }
 
     /// The reason why a role or a binding grants too much; `None` for other kinds. A binding may
@@ -97,14 +101,14 @@ impl<'a> Account<'a> {
         if !self.is_denied(verb, &role, &key.namespace) {
             return None;
         }
-        let refusal = format!("{} may not {verb} {role}", self.name);
+        let refusal = format!("{} is not allowed to {verb} {role}", self.name);
         let Some(found) = changed.get(&role).copied().or_else(|| self.view.object(&role)) else {
             return Some(format!("{refusal}, which does not exist: add the role"));
         };
         let rules = rules_of(found, key == &role);
         let missing = escalation::missing(self.view, self.who(), &key.namespace, &rules);
         (!missing.is_empty())
-            .then(|| format!("{refusal}, which grants rights that the account lacks: grant fewer"))
+            .then(|| format!("{refusal}, which grants permissions that the service account does not have: grant fewer permissions"))
     }
 }
 

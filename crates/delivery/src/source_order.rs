@@ -1,8 +1,8 @@
 //! The order of sources: a new commit of a source is accepted once the sources that it depends on
 //! are ready.
 //!
-//! This needs no timer, because the result only changes when a source does. The running commit of a
-//! source is never held back, even when it is judged again.
+//! This needs no timer, because the result only changes when a source does. The applied commit of a
+//! source is never held back, even when it is re-evaluated.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub fn waits_for(view: &View, name: &str, tip: &CommitId) -> Option<String> {
 }
 
 /// Whether a source has a commit that waited for other sources or for a freeze, and need not wait
-/// any more.
+/// anymore.
 pub fn is_due(view: &View, name: &str, now: Timestamp) -> bool {
     let Some(source) = view.get::<GitSource>("", name) else { return false };
     let tip = source.status.observed_commit.as_deref().and_then(CommitId::parse);
@@ -48,9 +48,9 @@ pub fn is_due(view: &View, name: &str, now: Timestamp) -> bool {
 /// The reason why a source that another depends on is not ready.
 fn why_not_ready(view: &View, spec: &GitSourceSpec, name: &str, tip: &CommitId) -> Option<String> {
     let Some(first) = view.get::<GitSource>("", name) else {
-        return Some(format!("the source {name}, which does not exist"));
+        return Some(format!("source {name}, which does not exist"));
     };
-    // For a unit, the parent's status is read: it has the newest commit that all units have
+    // For a unit, the parent's status is read: it has the latest commit that all units have
     // checked.
     let whole = first.parent().and_then(|parent| view.get::<GitSource>("", parent));
     let whole = whole.unwrap_or(first);
@@ -60,24 +60,24 @@ fn why_not_ready(view: &View, spec: &GitSourceSpec, name: &str, tip: &CommitId) 
     };
     let is_shared = (&first.spec.url, &first.spec.reference) == (&spec.url, &spec.reference);
     if is_shared && seen != Some(tip.as_str()) {
-        // So both sources keep their order for commits of one push, whichever is fetched first.
-        return Some(format!("the source {name}, which has not seen it yet"));
+        // This keeps the order of both sources for commits of one push, whichever is fetched first.
+        return Some(format!("source {name}, which has not fetched this commit yet"));
     }
     if first.spec.is_by_unit() {
         let why = units::why_not_ready(view, name, first).map(|(_, why)| why);
-        return why.map(|why| format!("the source {name}, which is not ready: {why}"));
+        return why.map(|why| format!("source {name}, which is not ready: {why}"));
     }
     let Some(head) = view.head_of(name) else {
-        return Some(format!("the source {name}, which runs nothing yet"));
+        return Some(format!("source {name}, which has not applied a commit yet"));
     };
     let seen = first.status.observed_commit.as_deref();
     if seen != Some(head.commit.as_str()) || !source_policy::is_validated(name, first) {
-        return Some(format!("the source {name}, whose newest commit is not what runs"));
+        return Some(format!("source {name}, whose latest commit is not applied"));
     }
     let status = view.commit_of(name, &head.commit).map(|commit| commit.status.clone());
     let status = status.unwrap_or_default();
     (status.state != CommitState::Healthy)
-        .then(|| format!("the source {name}, which is not healthy: {}", status.message))
+        .then(|| format!("source {name}, which is not healthy: {}", status.message))
 }
 
 /// The problems with the order of the sources in a commit of the main source: missing sources, and
@@ -88,14 +88,14 @@ pub(crate) fn problems(manifests: &Manifests) -> Vec<Problem> {
     for (name, found) in &sources {
         let known = |other: &&str| *other == MAIN_SOURCE || named(&sources, other).is_some();
         problems.extend(before(found).filter(|other| !known(other)).map(|other| {
-            let text = format!("{name} waits for the source {other}, which does not exist: add it");
+            let text = format!("{name} depends on source {other}, which does not exist: add it");
             problem(found, text)
         }));
     }
     problems.extend(sources.iter().find_map(|(name, found)| {
         let round = round(&sources, name)?;
         let text = format!(
-            "{}: these sources wait for each other: remove one `dependsOn`",
+            "{}: dependency cycle between sources: remove one `dependsOn`",
             round.join(" waits for ")
         );
         Some(problem(found, text))

@@ -1,9 +1,9 @@
-//! Sources that `GitSource` objects in Git define: the objects that they may hold, and the status
-//! of their newest commit.
+//! Sources defined by `GitSource` objects in Git: the objects that they are allowed to contain, and
+//! the status of their latest commit.
 //!
-//! The main source, from the servers' configuration, holds `GitSource` objects, and the cluster
-//! follows each of them. Their commits have the same `Commit` objects and controller as those of
-//! the main source; the condition `Ready` of a source repeats the state of its newest commit.
+//! The main source, from the server configuration, contains `GitSource` objects, and the cluster
+//! syncs each of them. Their commits use the same `Commit` objects and controller as those of the
+//! main source; the `Ready` condition of a source mirrors the state of its latest commit.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ use crate::{candidate::Candidate, freeze, source_order, units};
 /// The condition on which clients wait.
 const READY: &str = "Ready";
 
-/// Most problems that a status lists.
+/// Maximum number of problems that a status lists.
 const PROBLEMS_MAX: usize = 20;
 
 /// Updates the status of sources other than the main source.
@@ -44,8 +44,8 @@ pub fn is_current(view: &View, source: &str, spec: &GitSourceSpec) -> bool {
         || view.get::<GitSource>("", source).is_some_and(|source| source.spec == *spec)
 }
 
-/// Whether the tip of a source must be judged: it was not accepted, refused or held with the
-/// source's present spec, the present rights of its account and the present freezes.
+/// Whether the tip of a source must be evaluated: it was not accepted, rejected or held under the
+/// source's current spec, its account's current permissions and the current freezes.
 pub(crate) fn is_news(view: &View, name: &str, tip: &CommitId, now: Timestamp) -> bool {
     let head = view.head_of(name).map(|head| &head.commit);
     let Some(source) = view.get::<GitSource>("", name) else { return head != Some(tip) };
@@ -68,7 +68,7 @@ pub(crate) fn is_news(view: &View, name: &str, tip: &CommitId, now: Timestamp) -
     refused_commit.is_some() || head != Some(tip)
 }
 
-/// Whether the newest commit of a source was judged under the source's present spec.
+/// Whether the latest commit of a source was evaluated under the source's current spec.
 pub fn is_validated(name: &str, source: &GitSource) -> bool {
     name == MAIN_SOURCE || is_validated_now(source)
 }
@@ -78,7 +78,7 @@ fn is_validated_now(source: &GitSource) -> bool {
     judged.is_some_and(|judged| judged.generation == source.metadata.generation.unwrap_or_default())
 }
 
-/// The state in which a commit is judged now.
+/// The state in which a commit is evaluated now.
 pub(crate) fn judged(view: &View, source: &GitSource, commit: &CommitId) -> GitSourceJudged {
     let generation = source.metadata.generation.unwrap_or_default();
     let commit = Some(commit.to_string());
@@ -90,12 +90,12 @@ pub(crate) fn first(problems: &[Problem]) -> &[Problem] {
     &problems[..problems.len().min(PROBLEMS_MAX)]
 }
 
-/// The condition of a source with the state of its newest commit.
+/// The condition of a source with the state of its latest commit.
 pub(crate) fn ready(source: &GitSource) -> Option<&Condition> {
     source.status.conditions.iter().find(|condition| condition.type_ == READY)
 }
 
-/// The problems of objects in a commit that its source may not hold.
+/// The problems for objects in a commit that its source is not allowed to contain.
 pub(crate) fn violations(
     view: &View,
     name: &str,
@@ -107,14 +107,15 @@ pub(crate) fn violations(
         Some(Problem { file: found.file, line: found.line, message, ..Problem::default() })
     };
     if name == MAIN_SOURCE {
-        let text =
-            format!("the source {MAIN_SOURCE} is what the configuration of the servers names");
+        let text = format!(
+            "the name {MAIN_SOURCE} is reserved for the source in the server configuration"
+        );
         let own = problem(&Key::of::<GitSource>("", MAIN_SOURCE), text);
         let named = manifests.of_kind(GroupKind::of::<GitSource>());
         let taken = named.filter_map(|found| {
             let key = found.object.key();
             let parent = view.get::<GitSource>("", &key.name)?.parent()?;
-            let text = format!("{} is a unit of the source {parent}: take another name", key.name);
+            let text = format!("{} is a unit of source {parent}: use a different name", key.name);
             problem(key, text)
         });
         return own.into_iter().chain(taken).collect();
@@ -122,15 +123,18 @@ pub(crate) fn violations(
     manifests.keys().filter_map(|key| problem(key, forbidden(name, spec, key)?)).collect()
 }
 
-/// The reason why a source may not hold an object.
+/// Why a source is not allowed to contain an object.
 fn forbidden(name: &str, spec: &GitSourceSpec, key: &Key) -> Option<String> {
     let named = |all: &[String], text: &str| all.iter().any(|one| one == text);
     let kind = key.kind.kind.as_str();
     if key.is::<GitSource>() {
-        return Some(format!("only the source {MAIN_SOURCE} says what else is followed"));
+        return Some(format!("only source {MAIN_SOURCE} can define other sources"));
     }
     if !spec.kinds.is_empty() && !named(&spec.kinds, kind) {
-        return Some(format!("the source {name} may hold {}, no {kind}", spec.kinds.join(", ")));
+        return Some(format!(
+            "source {name} is only allowed to contain {}, not {kind}",
+            spec.kinds.join(", ")
+        ));
     }
     if spec.namespaces.is_empty() || named(&spec.namespaces, &key.namespace) {
         return None;
@@ -138,11 +142,14 @@ fn forbidden(name: &str, spec: &GitSourceSpec, key: &Key) -> Option<String> {
     let allowed = spec.namespaces.join(", ");
     if !key.namespace.is_empty() {
         let other = &key.namespace;
-        return Some(format!("the source {name} may hold objects of {allowed}, not of {other}"));
+        return Some(format!(
+            "source {name} is restricted to namespaces {allowed} and cannot contain objects in {other}"
+        ));
     }
     let own = key.is::<Namespace>() && named(&spec.namespaces, &key.name);
     (!own && !named(&spec.kinds, kind)).then(|| {
-        format!("the source {name} may hold objects of {allowed}: name {kind} in its spec.kinds")
+        format!("source {name} is restricted to namespaces {allowed}: add {kind} to its spec.kinds to allow this \
+             cluster-scoped object")
     })
 }
 
@@ -172,7 +179,7 @@ pub(crate) fn admitted(view: &View, candidate: &Candidate) -> Result<Option<Obje
     source.status.deadline_seconds = candidate.deadline_seconds;
     let base = candidate.unpushed.as_ref().and_then(|unpushed| CommitId::parse(&unpushed.base));
     if base.is_some() && candidate.purpose != CommitPurpose::Change {
-        // The branch has not moved, so the judgement of its tip still holds.
+        // The branch has not moved, so the result for its tip is still valid.
         return Object::of(&source).map(Some);
     }
     let tip = base.as_ref().unwrap_or(&candidate.commit);
@@ -196,7 +203,7 @@ pub(crate) fn held(view: &View, candidate: &Candidate) -> Result<Option<Object>,
     Object::of(&source).map(Some)
 }
 
-/// The commands that record the refusal of a source's commit.
+/// The commands that record the rejection of a source's commit.
 pub(crate) fn refused(
     view: &View,
     candidate: &Candidate,
@@ -209,8 +216,8 @@ pub(crate) fn refused(
     let short = candidate.commit.short();
     let why = problems.first().map(ToString::to_string).unwrap_or_default();
     let message = match problems.len() {
-        0 | 1 => format!("{short} was refused: {why}"),
-        n => format!("{short} was refused: {why} (and {} more)", n - 1),
+        0 | 1 => format!("{short} was rejected: {why}"),
+        n => format!("{short} was rejected: {why} (and {} more)", n - 1),
     };
     source.status.observe(&candidate.commit, candidate.seen_at);
     source.status.refused_commit = Some(candidate.commit.to_string());
@@ -294,7 +301,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     batch.into_result(None)
 }
 
-/// Writes the state of a source's newest commit into its status.
+/// Writes the state of a source's latest commit into its status.
 fn write_status(view: &View, source: &mut GitSource, now: Timestamp) {
     if source.spec.is_by_unit() {
         return units::write_status(view, source, now);
@@ -313,7 +320,7 @@ fn write_status(view: &View, source: &mut GitSource, now: Timestamp) {
         return set_ready(source, "False", "DependencyNotReady", why, now);
     }
     if source.status.refused_commit.is_some() || !is_validated_now(source) {
-        // The running commit may not be the newest commit of the source.
+        // The applied commit may not be the latest commit of the source.
         return;
     }
     let head = view.head_of(&name).and_then(|head| view.commit_of(&name, &head.commit));
@@ -328,7 +335,7 @@ fn write_status(view: &View, source: &mut GitSource, now: Timestamp) {
     }
 }
 
-/// The status of the newest commit at a source, if its rollout failed. The source is not ready
+/// The status of the latest commit at a source, if its rollout failed. The source is not ready
 /// until another commit replaces this one there, even when the commit that the cluster returned to
 /// is healthy.
 fn failed<'a>(view: &'a View, name: &str, source: &GitSource) -> Option<&'a CommitStatus> {
@@ -337,7 +344,7 @@ fn failed<'a>(view: &'a View, name: &str, source: &GitSource) -> Option<&'a Comm
     status.failure.is_some().then_some(status)
 }
 
-/// The status of the newest commit at a source, if a freeze holds it.
+/// The status of a source's latest commit, if a freeze blocks it.
 fn held_tip<'a>(view: &'a View, name: &str, tip: &CommitId) -> Option<&'a CommitStatus> {
     let status = &view.commit_of(name, tip)?.status;
     (status.state == CommitState::Held).then_some(status)

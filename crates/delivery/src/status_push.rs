@@ -1,4 +1,4 @@
-//! The condition of the main source that says why the remote refuses the status branch or notes.
+//! The condition of the main source that says why the remote rejects the status branch or notes.
 
 use controller_core::condition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -9,8 +9,8 @@ use state::{Command, Expect, MAIN_SOURCE, Op, Part, View};
 /// The type of the condition, which exists only while it is false.
 const STATUS_PUSHED: &str = "StatusPushed";
 
-/// The write that records the remote's refusal, or removes the record when there is none; `None`
-/// when the source says so already.
+/// The write that records the remote's rejection, or removes the record if there is none; `None` if
+/// the source is already up to date.
 pub fn record(
     view: &View,
     refusal: Option<&str>,
@@ -19,7 +19,7 @@ pub fn record(
     let Some(live) = view.object(&Key::of::<GitSource>("", MAIN_SOURCE)) else { return Ok(None) };
     let Some(before) = live.view::<GitSource>() else { return Ok(None) };
     let message =
-        refusal.map(|refusal| format!("the status branch and notes are not written: {refusal}"));
+        refusal.map(|refusal| format!("cannot push the status branch and notes: {refusal}"));
     let known = before.status.conditions.iter().find(|c| c.type_ == STATUS_PUSHED);
     if known.map(|known| &known.message) == message.as_ref() {
         return Ok(None);

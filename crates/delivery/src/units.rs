@@ -1,8 +1,8 @@
-//! Sources with units: each folder directly below the path is a source of its own.
+//! Sources with units: each directory directly below the path is a separate source.
 //!
-//! The source itself holds no objects. It creates its units and sets their specs, deletes the units
-//! whose folder is gone, and summarizes their state. In all other respects, a unit is a source like
-//! any other ([`source_policy`]; docs/adr/0023-several-sources.md).
+//! The source itself contains no objects. It creates its units and sets their specs, deletes the
+//! units whose directory was removed, and summarizes their state. In all other respects, a unit is
+//! a source like any other ([`source_policy`]; docs/adr/0023-several-sources.md).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,41 +23,41 @@ use crate::{
     source_order, source_policy,
 };
 
-/// Most units of one source. Each unit is an object with commits of its own, and all are checked
-/// whenever a commit of one of them ends. Further folders are refused by name.
+/// Maximum number of units of one source. Each unit is an object with commits of its own, and all
+/// are checked whenever a commit of one of them ends. Further directories are rejected by name.
 pub const UNITS_MAX: usize = 2_000;
 
 /// The finalizer that keeps a deleted unit until other units have taken over the objects that moved
 /// to them.
 const FINALIZER: &str = "mainstay.io/unit";
 
-/// Most objects that one log entry deletes: the longest key has 750 bytes, and an entry may have
-/// 1 MiB.
+/// Maximum number of objects that one Raft log entry deletes: the longest key has 750 bytes, and an
+/// entry may have 1 MiB.
 const DELETES_MAX: usize = 1_000;
 
 /// Updates the specs of units to those that their source sets.
 pub const CONTROLLER: Controller =
     Controller { name: "unit-controller", affected, all, reconcile: follow };
 
-/// The content of one folder of a source.
+/// The content of one directory of a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Folder {
-    /// Whether the folder has a manifest.
+pub struct SourceDirectory {
+    /// Whether the directory has a manifest.
     pub is_used: bool,
-    /// The folders with a kustomization: this folder or folders inside it.
+    /// The directories with a kustomization: this directory or directories inside it.
     pub built: BTreeSet<String>,
-    /// The paths that the kustomizations of the folder name.
+    /// The paths that the kustomizations of the directory name.
     pub names: BTreeSet<String>,
 }
 
-/// The files and folders directly in the path of a source, in one commit.
+/// The files and directories directly in the path of a source, in one commit.
 #[derive(Clone, Debug)]
 pub struct Tip {
     /// The id of the commit.
     pub commit: CommitId,
-    /// The folders in the path, by name.
-    pub folders: BTreeMap<String, Arc<Folder>>,
-    /// The paths of manifests outside these folders.
+    /// The directories in the path, by name.
+    pub folders: BTreeMap<String, Arc<SourceDirectory>>,
+    /// The paths of manifests outside these directories.
     pub beside: Vec<String>,
     /// The trailers of the commit's message.
     pub trailers: Vec<(String, String)>,
@@ -66,10 +66,10 @@ pub struct Tip {
 }
 
 impl Tip {
-    /// The folders that are units: those with manifests, except for folders that the kustomizations
-    /// of other folders use.
+    /// The directories that are units: those with manifests, except for directories that the
+    /// kustomizations of other directories use.
     pub fn units(&self) -> BTreeSet<&str> {
-        let built = |(name, folder): (&'_ String, &'_ Arc<Folder>)| {
+        let built = |(name, folder): (&'_ String, &'_ Arc<SourceDirectory>)| {
             folder.built.iter().map(|path| (path.clone(), name.clone())).collect::<Vec<_>>()
         };
         let holders: BTreeMap<String, String> = self.folders.iter().flat_map(built).collect();
@@ -84,8 +84,8 @@ impl Tip {
         };
         let names = || self.folders.keys().map(String::as_str);
         let named: BTreeSet<&str> = names().flat_map(bases).collect();
-        // The search starts at folders that no other folder names, so that two folders that name
-        // each other are not both left out silently.
+        // The search starts at directories that no other directory names, so that two directories
+        // that name each other are not both left out silently.
         let mut next: Vec<&str> = names().filter(|name| !named.contains(name)).collect();
         let mut reached = BTreeSet::new();
         while let Some(name) = next.pop() {
@@ -95,7 +95,7 @@ impl Tip {
         used.map(|(name, _)| name.as_str()).filter(|name| !reached.contains(name)).collect()
     }
 
-    /// Whether the commit's message asks for a new judgement of refused, held or failed commits.
+    /// Whether the commit message requests re-evaluation of rejected, held or failed commits.
     pub fn requests_revalidation(&self) -> bool {
         let asks = |key: &str| {
             let known = [render::TRAILER, RETRY_TRAILER, freeze::OVERRIDE_TRAILER];
@@ -147,11 +147,11 @@ pub fn plan(view: &View, source: &str, tip: &Tip, now: Timestamp) -> Result<Unit
     planned.problems.extend(tip.beside.iter().map(|path| beside(source, path)));
     let mut wanted = BTreeSet::new();
     let folders = tip.units();
-    let has_room = folders.len() <= UNITS_MAX;
-    if !has_room {
+    let has_disk_space = folders.len() <= UNITS_MAX;
+    if !has_disk_space {
         let message = format!(
-            "has {} folders that would be units, more than {UNITS_MAX}: no further unit is made; \
-             divide them among several sources",
+            "has {} unit directories, more than the limit of {UNITS_MAX}: no more units are created; split them \
+             across several sources",
             folders.len()
         );
         planned.problems.push(problem(parent.spec.path.clone(), message));
@@ -167,7 +167,7 @@ pub fn plan(view: &View, source: &str, tip: &Tip, now: Timestamp) -> Result<Unit
         unit.metadata.owner_references = Some(vec![controlled_by(object)]);
         unit.spec = parent.spec.of_unit(folder);
         match view.object(&Key::of::<GitSource>("", &name)) {
-            None if has_room => batch.push(put(&unit, Expect::Absent)?),
+            None if has_disk_space => batch.push(put(&unit, Expect::Absent)?),
             None => {}
             Some(live) if !is_unit_of(live, source) => {
                 planned.problems.push(problem(path, clash(view, live)));
@@ -184,7 +184,10 @@ pub fn plan(view: &View, source: &str, tip: &Tip, now: Timestamp) -> Result<Unit
         let name = unit.key().name.as_str();
         match freeze::keeps(view, name, &pruned(view, name), &tip.trailers, now) {
             Some(hold) => {
-                let message = format!("its folder is gone, and {}", freeze::hold_message(&hold));
+                let message = format!(
+                    "its directory was removed, but deleting the unit is {}",
+                    freeze::hold_message(&hold)
+                );
                 planned.problems.push(problem(name.to_owned(), message));
             }
             None => gone.push(unit),
@@ -209,18 +212,18 @@ fn problem(file: String, message: String) -> Problem {
     Problem { file, message, ..Problem::default() }
 }
 
-/// The problem of a manifest outside the folders, which no unit could revert when it fails.
+/// The problem of a manifest outside the directories, which no unit could revert when it fails.
 fn beside(source: &str, path: &str) -> Problem {
     let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
-    let folder = if folder.is_empty() { "the top of the repository" } else { folder };
+    let folder = if folder.is_empty() { "the repository root" } else { folder };
     let message = match render::Layout::is_kustomization(path) {
         true => format!(
-            "makes one of the folders in {folder}, which the source {source} takes each by \
-             itself: take it away, or take `atomic: unit` out of the source"
+            "combines the directories in {folder}, which source {source} applies as separate units: remove this \
+             file, or remove `atomic: unit` from the source"
         ),
         false => format!(
-            "is beside the folders in {folder}, which are the units of the source {source}, and is \
-             not read: move it into one of them"
+            "is not read because it is outside the directories in {folder}, which are the units of source \
+             {source}: move it into one of them"
         ),
     };
     Problem { file: path.to_owned(), line: 1, message, ..Problem::default() }
@@ -228,8 +231,8 @@ fn beside(source: &str, path: &str) -> Problem {
 
 fn misnamed(source: &str, folder: &str) -> String {
     format!(
-        "its unit would be the source {source}-{folder}, which is not the name of an object: rename the \
-         folder to lower-case letters, digits, `-` and `.`"
+        "its unit would be named {source}-{folder}, which is not a valid object name: rename the directory using \
+         only lowercase letters, digits, `-` and `.`"
     )
 }
 
@@ -239,16 +242,15 @@ fn clash(view: &View, live: &Object) -> String {
     let parent = live.view::<GitSource>().and_then(GitSource::parent);
     match (parent, view.origin(live.key())) {
         (Some(other), _) => format!(
-            "its unit would be the source {name}, which is one of the source {other}: rename the \
-             folder"
+            "its unit would be named {name}, which is already a unit of source {other}: rename the directory"
         ),
         (None, Some(origin)) => format!(
-            "its unit would be the source {name}, which Git names ({}): rename one of them",
+            "its unit would be named {name}, which is already a source defined in Git ({}): rename one of them",
             origin.location()
         ),
         (None, None) => {
             format!(
-                "its unit would be the source {name}, which is there already: rename the folder"
+                "its unit would be named {name}, which is already the name of a source: rename the directory"
             )
         }
     }
@@ -271,8 +273,8 @@ fn followed(live: &Object, wanted: &GitSource) -> Result<Option<Op>, ObjectError
     put(&unit, Expect::At(live.revision())).map(Some)
 }
 
-/// Deletes a unit whose folder is gone. The finalizer keeps it, so that other units can take over
-/// its objects; the unit is no longer followed.
+/// Deletes a unit whose directory no longer exists. The finalizer keeps it, so that other units can
+/// take over its objects; the unit is no longer synced.
 fn end(live: &Object) -> Result<Command, ObjectError> {
     let mut unit = live.view::<GitSource>().cloned().unwrap_or_default();
     unit.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
@@ -307,9 +309,10 @@ fn guard(
         return Err(problem);
     }
     let gone_keys = render::Deletions { keys, with_data };
-    render::prune_guard(gone_keys, (owned, stays), trailers, options).map(drop).map_err(|found| {
+    render::prune_guard(gone_keys, owned, stays, trailers, options).map(drop).map_err(|found| {
         let names: Vec<&str> = gone.iter().map(|unit| unit.key().name.as_str()).collect();
-        let message = format!("{} (the folders of {} are gone)", found.message, names.join(", "));
+        let message =
+            format!("{} (the directories of {} were removed)", found.message, names.join(", "));
         Problem { message, ..found }
     })
 }
@@ -322,7 +325,7 @@ fn pruned(view: &View, unit: &str) -> Vec<Key> {
 }
 
 /// The commands that complete the deletion of a source's units, with the objects that they still
-/// hold.
+/// own.
 pub fn finish(view: &View, source: &str) -> Result<Vec<Command>, ObjectError> {
     let mut commands = Vec::new();
     for (object, unit) in owned(view, source).filter(|(object, _)| object.is_terminating()) {
@@ -335,7 +338,7 @@ pub fn finish(view: &View, source: &str) -> Result<Vec<Command>, ObjectError> {
         let delete =
             |key: &Key| Op::Delete { key: key.clone(), uid: String::new(), grace_seconds: None };
         let mut ops: Vec<Op> = gone.iter().rev().map(delete).collect();
-        // After the unit is gone, its objects belong to no source, and are then deleted.
+        // After the unit is deleted, its objects belong to no source, and are then deleted.
         let last = ops.split_off(ops.len().saturating_sub(DELETES_MAX));
         commands.extend(ops.chunks(DELETES_MAX).map(|ops| Command::Write(ops.to_vec())));
         let let_go = release(object)?;
@@ -351,8 +354,8 @@ fn release(object: &Object) -> Result<Op, ObjectError> {
     put(&unit, Expect::At(object.revision()))
 }
 
-/// The objects of a candidate that sibling units hold. `None` when the candidate has another
-/// problem, or when the unit that holds such an object is not judged too and so cannot release it.
+/// The objects of a candidate that sibling units own. `None` if the candidate has another problem,
+/// or if the unit that owns such an object is not also being evaluated and so cannot release it.
 pub fn claims(
     view: &View,
     candidate: &Candidate,
@@ -371,9 +374,9 @@ pub fn hand_over(candidate: &mut Candidate, taken: &BTreeSet<Key>) {
     candidate.left.extend(candidate.deletes.extract_if(.., |key| taken.contains(key)));
 }
 
-/// Whether the judgement of a unit's commit needs no new record. This is the case when the commit
-/// is refused for the same reason as before, or when it has no problems and no changes and was only
-/// judged as a precaution (`maybe`).
+/// Whether the evaluation of a unit's commit needs no new record. This is the case when the commit
+/// is rejected for the same reason as before, or when it has no problems and no changes and was
+/// only evaluated as a precaution (`maybe`).
 pub fn is_known(view: &View, candidate: &Candidate, maybe: bool) -> bool {
     let name = candidate.spec.source.as_str();
     let Some(unit) = view.get::<GitSource>("", name) else { return true };
@@ -397,9 +400,9 @@ pub fn is_known(view: &View, candidate: &Candidate, maybe: bool) -> bool {
 /// The result of a tip for its source.
 #[derive(Debug)]
 pub enum TipOutcome {
-    /// All units have judged the tip; these are the problems outside the units.
+    /// All units have evaluated the tip; these are the problems outside the units.
     Seen(Vec<Problem>),
-    /// No unit judges the tip, because it is not trusted.
+    /// No unit evaluates the tip, because it is not trusted.
     Refused(Vec<Problem>),
 }
 
@@ -407,7 +410,8 @@ pub enum TipOutcome {
 pub fn ended(
     view: &View,
     source: &str,
-    (tip, now): (&CommitId, Timestamp),
+    tip: &CommitId,
+    now: Timestamp,
     ended: TipOutcome,
 ) -> Result<Option<Command>, ObjectError> {
     let Some(before) = view.get::<GitSource>("", source) else { return Ok(None) };
@@ -447,8 +451,8 @@ pub(crate) fn is_news(source: &GitSource, tip: &CommitId) -> bool {
     seen.map(String::as_str) != Some(tip.as_str())
 }
 
-/// The reason why a source does not run its tip, in a word and in a sentence; `None` when all its
-/// units run it.
+/// Why a source has not applied its tip, as a one-word reason and a message; `None` if all its
+/// units have applied it.
 pub(crate) fn why_not_ready(
     view: &View,
     name: &str,
@@ -471,7 +475,7 @@ pub(crate) fn why_not_ready(
         return Some(("UnitsNotReady", format!("{first}{}", more(behind.len()))));
     }
     let is_seen = tip.is_some_and(|tip| status.admitted_commit.as_deref() == Some(tip.as_str()));
-    (!is_seen).then(|| ("Progressing", "its units look at the newest commit".to_owned()))
+    (!is_seen).then(|| ("Progressing", "its units are syncing the latest commit".to_owned()))
 }
 
 /// The reason why the tip of a source waits for other sources, if it does.
@@ -532,7 +536,7 @@ fn is_unit(view: &View, key: &Key) -> bool {
 }
 
 /// Gives a unit the spec that its source sets. When the source no longer has units, the unit is
-/// deleted, and its objects stay for the source. Problems of the folder are found at the next
+/// deleted, and its objects stay for the source. Problems of the directory are found at the next
 /// fetch.
 fn follow(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let found = view.object(key).and_then(|o| Some((o, o.view::<GitSource>()?)));

@@ -1,8 +1,9 @@
-//! Commits that the cluster runs before they are on the branch: rollbacks, and operational writes
-//! made while the branch could not take them (docs/adr/0075-unpushed-commits.md).
+//! Commits that the cluster applies before they are on the branch: rollbacks, and operational
+//! writes made while pushing was not possible (docs/adr/0075-unpushed-commits.md).
 //!
-//! The status of the running commit lists them, and Secrets hold their Git objects, so that any
-//! leader can push them. When the branch has moved, they are rebased; on a conflict, Git wins.
+//! The status of the applied commit lists them, and Secrets store their Git objects, so that any
+//! leader can push them. If the branch has moved, they are rebased; on a conflict, the branch takes
+//! precedence.
 
 use controller_core::batch::Batch;
 use k8s_openapi::{
@@ -19,10 +20,11 @@ use crate::{
     repository::{Repository, RepositoryError},
 };
 
-/// Most unpushed commits of one source. Every rebase repeats all of them.
+/// Maximum number of unpushed commits of one source. Every rebase repeats all of them.
 const COMMITS_MAX: usize = 100;
 
-/// Most bytes of a pack in one Secret, which must fit in a log entry when it is encoded.
+/// Maximum number of bytes of a pack in one Secret, which must fit in a Raft log entry when it is
+/// encoded.
 const PART_BYTES_MAX: usize = 256 << 10;
 
 /// The namespace of the Secrets with packs.
@@ -31,7 +33,7 @@ const NAMESPACE: &str = "kube-system";
 /// The type of those Secrets.
 const PACK_TYPE: &str = "mainstay.io/unpushed-commits";
 
-/// The reason why commits stay unpushed although the remote answers.
+/// The reason why commits stay unpushed although the remote is reachable.
 pub const BRANCH_NOT_RUNNING: &str = "the newest commit of the branch is rejected or held";
 
 /// The reporter of events.
@@ -42,7 +44,7 @@ pub fn of<'a>(view: &'a View, source: &str) -> Option<&'a UnpushedCommits> {
     view.commit_of(source, &view.head_of(source)?.commit)?.status.unpushed.as_ref()
 }
 
-/// The newest commit that a source runs and that came from its branch.
+/// The latest commit that a source runs and that came from its branch.
 pub fn base(view: &View, source: &str) -> Option<CommitId> {
     match of(view, source) {
         Some(unpushed) => CommitId::parse(&unpushed.base),
@@ -65,9 +67,9 @@ pub fn extended(
     (all.commits.len() <= COMMITS_MAX).then_some(all)
 }
 
-/// The reason why a source takes no further unpushed commit.
+/// The reason why a source accepts no more unpushed commits.
 pub fn too_many() -> String {
-    format!("{COMMITS_MAX} commits are not pushed yet: `mainstay status` says what keeps them back")
+    format!("{COMMITS_MAX} commits have not been pushed yet: run `mainstay status` to see why")
 }
 
 /// A push of unpushed commits.
@@ -75,9 +77,9 @@ pub fn too_many() -> String {
 pub struct PendingPush {
     /// The commit at which the branch is expected.
     pub base: CommitId,
-    /// The newest commit to push.
+    /// The latest commit to push.
     pub commit: CommitId,
-    /// The branch on which a rollback is proposed if the followed branch rejects it.
+    /// The branch on which a rollback is proposed if the synced branch rejects it.
     pub proposal: Option<String>,
 }
 
@@ -133,7 +135,7 @@ pub fn pushed(view: &View, source: &str, newest: &CommitId) -> Vec<Command> {
         }
     });
     let Some(mut batch) = batch else { return Vec::new() };
-    // One write, or the commit controller would take the rollbacks for dropped ones.
+    // Use a single write; otherwise the commit controller would treat the rollbacks as dropped.
     let mut notes = Vec::new();
     for commit in done {
         if let Some(bad) = commit.reverts.as_deref().and_then(CommitId::parse) {
@@ -181,7 +183,7 @@ pub fn rejected(
     batch.map(Batch::into_commands).unwrap_or_default()
 }
 
-/// The commands that let the held commits of a source be pushed.
+/// The commands that release the held commits of a source for pushing.
 pub fn released(view: &View, source: &str) -> Vec<Command> {
     let release = |all: &mut UnpushedCommits| all.commits.iter_mut().for_each(|c| c.held = None);
     update(view, source, release).map(Batch::into_commands).unwrap_or_default()
@@ -190,7 +192,7 @@ pub fn released(view: &View, source: &str) -> Vec<Command> {
 /// The unpushed commits on a new tip of the branch.
 #[derive(Clone, Debug)]
 pub struct Rebase {
-    /// The newest commit and the list of all; `None` if no commit is left.
+    /// The latest commit and the list of all; `None` if no commit is left.
     pub commits: Option<(CommitId, UnpushedCommits)>,
     /// The commands that report the commits that were dropped for a conflict.
     pub events: Vec<Command>,
@@ -250,7 +252,7 @@ pub fn all_dropped(view: &View, source: &str, tip: &CommitId) -> Vec<Command> {
 fn dropped(view: &View, source: &str, commit: &UnpushedCommit, tip: &CommitId) -> Option<Command> {
     let object = view.object(&Key::of::<GitSource>("", source))?;
     let message = format!(
-        "the unpushed commit {} ({}) was dropped: it conflicts with {}, and Git wins; repeat the \
+        "unpushed commit {} ({}) was dropped: it conflicts with {}, and the branch takes precedence; repeat the \
          change if it is still needed",
         commit.id.get(..7).unwrap_or_default(),
         commit.subject,
@@ -266,7 +268,7 @@ fn dropped(view: &View, source: &str, commit: &UnpushedCommit, tip: &CommitId) -
     })]))
 }
 
-/// The start of the names of a source's Secrets. A source's name may be too long to be a part.
+/// The name prefix of a source's Secrets. The source's name may be too long to include.
 fn prefix(source: &str) -> String {
     format!("mainstay-unpushed-{:016x}-", fnv1a(source.as_bytes()))
 }
@@ -304,8 +306,8 @@ pub fn pack(view: &View, source: &str) -> Option<Vec<u8>> {
         .filter(|p: &Vec<u8>| !p.is_empty())
 }
 
-/// The Secrets with packs that a source does not need. One that is newer than the running commit is
-/// for a commit that is being admitted.
+/// The Secrets with packs that a source does not need. One that is newer than the applied commit is
+/// for a commit that is being accepted.
 pub(crate) fn unused_packs<'a>(view: &'a View, source: &str) -> impl Iterator<Item = &'a Object> {
     let head = view.head_of(source);
     let used = head.filter(|_| of(view, source).is_some());

@@ -1,4 +1,4 @@
-//! Approves the newest commit of the desired branch.
+//! Approves the latest commit of the tracked branch.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use super::{
 };
 
 impl Mirror {
-    /// Pushes an empty commit on top of `newest`, whose trailers let it through. When the branch is
-    /// at another commit, nothing is pushed: a person has approved only this one.
+    /// Pushes an empty commit on top of `newest` whose trailers approve it. If the branch is at a
+    /// different commit, nothing is pushed, because the user approved only this one.
     pub fn approve(
         &self,
         newest: &CommitId,
@@ -27,7 +27,7 @@ impl Mirror {
         let (author, committer) = (author.signature()?, committer.signature()?);
         self.publish(&format!("refs/heads/{branch}"), within, |repo, tip| {
             let Some(tip) = tip.filter(|tip| commit_id(*tip) == *newest) else {
-                let reason = format!("is not the newest commit of {}", self.remote.reference);
+                let reason = format!("is not the latest commit of {}", self.remote.reference);
                 return Err(Error::Argument { what: format!("commit {newest}"), reason });
             };
             let tree = repo.find_commit(tip)?.tree_id();

@@ -1,9 +1,10 @@
-//! Bases: other repositories that a source builds on. The cluster keeps one commit of each base.
+//! Remote bases: other repositories that a source builds on. The cluster caches one commit of each
+//! base.
 //!
-//! A kustomization names a base by address and tag (or commit). The base is fetched once, without
-//! its history, into its own folder beside the mirror, and later reads use this folder. A tag keeps
-//! the commit that it had at the first fetch, even when the tag moves: the caller remembers the
-//! commit and passes it as `pinned`, and a server that lacks this commit fetches it.
+//! A kustomization references a base by URL and tag (or commit). The base is fetched once, without
+//! history, into its own directory next to the mirror, and later reads use that directory. A tag
+//! stays pinned to the commit it had at the first fetch, even if the tag moves: the caller records
+//! the commit and passes it as `pinned`, and a server that is missing the commit fetches it.
 
 use std::{
     fs,
@@ -24,15 +25,15 @@ use super::{
     remote::{Auth, Reference, Remote, RemoteLocation, Scheme, without_password},
 };
 
-/// Most bytes that one base may send. A repository of manifests without its history has a few
-/// million; with a large program beside the manifests it has some ten million.
+/// Maximum bytes received for one base. A manifest repository without history is a few megabytes,
+/// or tens of megabytes if it also contains a large application.
 pub const BASE_BYTES_MAX: u64 = 64 << 20;
 
-/// Days after its fetch for which a base is kept although no commit names it: another branch may
-/// still name it.
+/// Days after its fetch that an unreferenced base is kept, because another branch may still
+/// reference it.
 const UNNAMED_DAYS_MAX: u64 = 7;
 
-/// The ref that names the commit of a base.
+/// The ref that points to the commit of a base.
 const BASE: &str = "refs/mainstay/base";
 
 /// The bases of one source, on disk.
@@ -40,24 +41,24 @@ const BASE: &str = "refs/mainstay/base";
 pub struct Bases {
     dir: PathBuf,
     access: Access,
-    /// The temporary folder of the bases; removed with the last user of them.
+    /// The temporary directory of the bases; removed when its last user is dropped.
     _temporary: Option<Arc<TempDir>>,
 }
 
 /// The repositories that may be fetched.
 #[derive(Clone, Debug)]
 enum Access {
-    /// Everything that the person who runs this process may read.
+    /// Any repository that the user running this process can read.
     Person,
-    /// Only repositories that a source may name.
+    /// Only repositories that a source is allowed to reference.
     Source { remote: Remote, is_main: bool },
 }
 
 impl Mirror {
-    /// The bases of the mirrored source. They are fetched under the rules of the source: its
-    /// credentials are sent only to its own host, and its SSH key only to hosts that it knows.
-    /// Other hosts get no credentials and are reached over HTTPS only. A folder of this machine is
-    /// allowed when it is the folder of the source, or when `is_main` is set.
+    /// The bases of the mirrored source. They are fetched under the source's restrictions: its
+    /// credentials are sent only to its own host, and its SSH key is used only for known hosts.
+    /// Other hosts get no credentials and are reached over HTTPS only. A local directory is allowed
+    /// if it is the source's own directory, or if `is_main` is set.
     pub fn bases(&self, is_main: bool) -> Bases {
         let access = Access::Source { remote: self.remote.clone(), is_main };
         Bases { dir: beside(&self.dir, "bases"), access, _temporary: None }
@@ -65,7 +66,7 @@ impl Mirror {
 }
 
 impl Bases {
-    /// Bases for a command of a person; they are removed afterwards.
+    /// Temporary bases for a CLI command; they are removed afterwards.
     pub fn temporary() -> Result<Self> {
         let dir = tempfile::tempdir().map_err(|cause| Error::disk(std::env::temp_dir(), &cause))?;
         let access = Access::Person;
@@ -76,7 +77,8 @@ impl Bases {
     /// use the network.
     pub fn cached(
         &self,
-        (url, reference): (&str, &str),
+        url: &str,
+        reference: &str,
         pinned: Option<&CommitId>,
     ) -> Result<Option<(Reader, CommitId)>> {
         let dir = self.folder(url, reference);
@@ -87,11 +89,12 @@ impl Bases {
         Ok(is_it.then(|| (Reader::over(repo, &dir), id)))
     }
 
-    /// Fetches a base and replaces the kept one. With `pinned`, a tag means that commit. A branch,
-    /// or no reference, is refused; the error names the commit to write.
+    /// Fetches a base and replaces the cached one. With `pinned`, a tag resolves to that commit. A
+    /// branch or an empty reference is rejected, with an error that suggests the commit to pin.
     pub fn fetch(
         &self,
-        (url, reference): (&str, &str),
+        url: &str,
+        reference: &str,
         pinned: Option<&CommitId>,
         within: Duration,
     ) -> Result<(Reader, CommitId)> {
@@ -103,10 +106,10 @@ impl Bases {
         let wanted = wanted(&repo, &exchange, reference, pinned)?;
         let id = bring(&repo, &exchange, &wanted).map_err(|error| match (error, pinned) {
             (Error::Missing { .. }, Some(pinned)) if reference != pinned.as_str() => {
-                let what = format!("the tag {reference}");
+                let what = format!("tag {reference}");
                 let reason = format!(
-                    "it stood for {pinned} when it was first taken, which is gone from there; \
-                     write the commit that is meant"
+                    "it pointed to commit {pinned} when it was first fetched, and the remote no longer has that \
+                     commit; set ref to the intended commit"
                 );
                 Error::Argument { what, reason }
             }
@@ -117,7 +120,7 @@ impl Bases {
         self.settle(fresh, &dir, id)
     }
 
-    /// An empty repository beside the bases.
+    /// Creates an empty repository next to the bases.
     fn fresh(&self) -> Result<TempDir> {
         let disk = |cause| Error::disk(&self.dir, &cause);
         fs::create_dir_all(&self.dir).map_err(disk)?;
@@ -126,22 +129,21 @@ impl Bases {
         Ok(fresh)
     }
 
-    /// Moves a fetched base to its folder.
+    /// Moves a fetched base to its directory.
     fn settle(&self, fresh: TempDir, dir: &Path, id: Oid) -> Result<(Reader, CommitId)> {
         remove(dir)?;
         fs::rename(fresh.keep(), dir).map_err(|cause| Error::disk(dir, &cause))?;
         Ok((Reader::over(open_repository(dir)?, dir), commit_id(id)))
     }
 
-    /// Checks whether the source may name an address, for callers that read the address without
-    /// Git.
+    /// Checks whether the source is allowed to reference a URL, for callers that read the URL
+    /// without Git.
     pub fn may_name(&self, url: &str) -> Result<()> {
         self.remote(url).map(drop)
     }
 
-    /// Keeps a file that was downloaded from an address, as a base with one file at its top. The id
-    /// of the commit depends only on the file's content; `pinned` is the commit of the first
-    /// download.
+    /// Stores a file downloaded from a URL as a base with a single file at its root. The commit ID
+    /// depends only on the file's content; `pinned` is the commit of the first download.
     pub fn store_file(
         &self,
         url: &str,
@@ -161,8 +163,8 @@ impl Bases {
             git2::Signature::new("mainstay", "mainstay@localhost", &git2::Time::new(0, 0))?;
         let id = repo.commit(Some(BASE), &nobody, &nobody, url, &tree, &[])?;
         if pinned.is_some_and(|pinned| pinned.as_str() != id.to_string()) {
-            let reason = "it says something else than when it was first taken: commit the file that \
-                          is meant here, and name its path";
+            let reason = "the content has changed since it was first downloaded; commit the intended file to this \
+                 repository and reference it by path";
             return Err(Error::Argument { what: url.to_owned(), reason: reason.to_owned() });
         }
         drop(tree);
@@ -190,7 +192,7 @@ impl Bases {
         self.dir.join(name)
     }
 
-    /// The remote at an address, with the credentials that may be sent to it.
+    /// The remote for a URL, with the credentials that may be sent to it.
     fn remote(&self, url: &str) -> Result<Remote> {
         let location = RemoteLocation::parse(url)?;
         let refuse = |reason: &str| {
@@ -209,7 +211,7 @@ impl Bases {
                     }
                     (RemoteLocation::Local(_), _) => {
                         return refuse(
-                            "is a folder of the servers, which this source may not name",
+                            "is a local directory on the servers, which this source is not allowed to use",
                         );
                     }
                     (RemoteLocation::Server { scheme: Scheme::Https, .. }, _) => Auth::None,
@@ -217,13 +219,13 @@ impl Bases {
                         Auth::Key { .. } => remote.auth.clone(),
                         _ => {
                             return refuse(
-                                "needs an SSH key, and the source has none: write https://",
+                                "requires an SSH key, but the source has none; use https://",
                             );
                         }
                     },
                     (RemoteLocation::Server { scheme: Scheme::Http, .. }, _) => {
                         return refuse(
-                            "anybody on the way could change what it says: write https://",
+                            "unencrypted HTTP can be tampered with in transit; use https://",
                         );
                     }
                 }
@@ -254,11 +256,11 @@ fn is_same_host(one: &RemoteLocation, other: &RemoteLocation) -> bool {
 /// The commit to fetch.
 struct WantedCommit {
     id: Oid,
-    /// A ref that points to the commit: not every server sends a commit by its id.
+    /// A ref that points to the commit, because not every server supports fetching by commit ID.
     name: Option<String>,
 }
 
-/// Finds the commit that a reference means at the remote.
+/// Resolves a reference to a commit on the remote.
 fn wanted(
     repo: &Repository,
     exchange: &Exchange<'_>,
@@ -285,17 +287,20 @@ fn wanted(
     Ok(WantedCommit { id, name })
 }
 
-/// The error for a reference that can move, with the commit to write instead.
+/// The error for a mutable reference, with the commit to pin instead.
 fn unpinned(exchange: &Exchange<'_>, reference: &str, at: &dyn Fn(&str) -> Option<Oid>) -> Error {
     let (what, tip) = match reference {
-        "" => ("no tag or commit is named, and what is there".to_owned(), at("HEAD")),
-        branch => (format!("the branch {branch}"), at(&format!("refs/heads/{branch}"))),
+        "" => ("the default branch (no tag or commit specified)".to_owned(), at("HEAD")),
+        branch => (format!("branch {branch}"), at(&format!("refs/heads/{branch}"))),
     };
     match tip {
-        Some(tip) => Error::Argument { what, reason: format!("it moves; write ref={tip}") },
+        Some(tip) => Error::Argument {
+            what,
+            reason: format!("is a mutable reference; pin it with ref={tip}"),
+        },
         None => Error::Missing {
             url: exchange.shown(),
-            reference: format!("a tag {reference:?}"),
+            reference: format!("tag {reference:?}"),
             there: String::new(),
         },
     }
@@ -307,7 +312,7 @@ fn bring(repo: &Repository, exchange: &Exchange<'_>, wanted: &WantedCommit) -> R
     let fetch = |refspecs: &[String], depth: i32| {
         exchange.fetching(repo, |remote| {
             let mut options = exchange.fetch_options();
-            // A folder of this machine is read directly.
+            // A local directory is read directly.
             if exchange.local().is_none() && depth > 0 {
                 options.depth(depth);
             }

@@ -18,8 +18,8 @@ use sha1::{Digest, Sha1};
 
 use super::error::{Error, Result};
 
-/// From this number of objects on, they are written as one pack; with a lower limit, packs would
-/// pile up. The same number as Git's `transfer.unpackLimit`.
+/// Minimum number of objects that are written as a pack; with a lower threshold, packs would pile
+/// up. Matches Git's `transfer.unpackLimit`.
 pub(super) const PACK_OBJECTS_MIN: usize = 100;
 
 /// Objects that a repository does not have yet, each after the objects that it points to. They are
@@ -40,7 +40,8 @@ impl<'a> Batch<'a> {
     /// An empty batch for `repo`.
     pub(super) fn new(repo: &'a Repository) -> Result<Self> {
         let store = repo.odb()?;
-        // Only once: a search for new packs at each new object would cost more than the object.
+        // Refresh only once: scanning for new packs for each new object would cost more than the
+        // object.
         store.refresh()?;
         Ok(Self { repo, store, ids: BTreeSet::new(), objects: Vec::new() })
     }
@@ -73,7 +74,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// Writes a pack and its index. They get their names when they are complete, and are on disk when
+/// Writes a pack and its index. They are renamed into place once complete, and are on disk when
 /// this function returns.
 fn write_pack(repo: &Repository, objects: &[New<'_>]) -> Result<()> {
     let dir = repo.commondir().join("objects/pack");
@@ -93,7 +94,7 @@ fn sync(path: &Path) -> Result<()> {
 }
 
 /// A pack that is being written, in the format of git-scm.com/docs/gitformat-pack. Objects are
-/// stored whole, not as differences, so that the next reads are fast.
+/// stored whole, not as deltas, so that later reads are fast.
 struct Pack {
     indexer: Indexer<'static>,
     sum: Sha1,

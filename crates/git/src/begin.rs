@@ -14,15 +14,15 @@ use super::{
 };
 
 impl Mirror {
-    /// Whether the remote has no branch at all. Then the desired branch may be created without a
-    /// question; when other branches exist, the missing branch may be a typing error.
+    /// Whether the remote has no branches at all. If so, the tracked branch can be created without
+    /// confirmation; if other branches exist, the missing branch may be a typo.
     pub fn is_unborn(&self, within: Duration) -> Result<bool> {
         Ok(self.heads(within)?.is_empty())
     }
 
-    /// Creates the desired branch with these files in a repository without branches. Returns the
-    /// tip, and whether it is new. When the repository already has other branches, nothing is
-    /// written, and a missing desired branch is [`Error::Missing`].
+    /// Creates the tracked branch with these files in a repository without branches. Returns the
+    /// tip and whether it is new. If the repository already has other branches, nothing is written,
+    /// and a missing tracked branch is [`Error::Missing`].
     pub fn begin(
         &self,
         files: &BTreeMap<String, Option<Vec<u8>>>,

@@ -12,8 +12,8 @@ use super::{
     promote::conflicts,
 };
 
-/// Most branches whose tips are fetched by one call: a new repository may have thousands, and the
-/// next call fetches the next ones.
+/// Maximum number of branch tips fetched per call. A new repository may have thousands; later calls
+/// fetch the rest.
 pub const TIPS_MAX: usize = 64;
 
 const HEADS: &str = "refs/heads/";
@@ -26,7 +26,7 @@ pub enum Merged {
     /// The resulting commit: the given commit when the other is its ancestor; otherwise a merge
     /// commit that exists only in the mirror, with the message of the given commit.
     As(CommitId),
-    /// People have to merge: both commits changed these files.
+    /// A manual merge is required: both commits changed these files.
     Conflict(Vec<String>),
 }
 
@@ -87,8 +87,8 @@ impl Mirror {
     }
 }
 
-/// Makes a merge commit that is the same each time. Author, committer and message are those of the
-/// branch, so that the trailers of the branch apply as they will after the real merge.
+/// Creates a deterministic merge commit. Author, committer and message are taken from the branch,
+/// so that its trailers apply as they will after the real merge.
 fn merge(
     repo: &Repository,
     ours: &git2::Commit<'_>,

@@ -8,15 +8,15 @@ use super::{
     mirror::{Reader, commit_id, find_commit},
 };
 
-/// Most commits that one call to [`Reader::history`] returns: the newest ones.
+/// Maximum number of commits that [`Reader::history`] returns, keeping the newest.
 pub const HISTORY_COMMITS_MAX: usize = 10_000;
 
 /// An author or committer, with the time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Person {
-    /// Name; never empty in a commit of mainstay.
+    /// Name; never empty in a commit created by mainstay.
     pub name: String,
-    /// Mail address.
+    /// Email address.
     pub email: String,
     /// Time of the commit; Git keeps whole seconds.
     pub at: Timestamp,
@@ -25,15 +25,15 @@ pub struct Person {
 impl Person {
     /// The person in libgit2's form, in UTC.
     pub(super) fn signature(&self) -> Result<git2::Signature<'static>> {
-        // libgit2 only refuses < and >; a line break would begin another header of the commit.
+        // libgit2 rejects only < and >; a line break would start another commit header.
         if [&self.name, &self.email].iter().any(|text| text.chars().any(char::is_control)) {
-            let reason = "holds control characters".into();
+            let reason = "contains control characters".into();
             return Err(Error::Argument { what: format!("identity {:?}", self.name), reason });
         }
         let time = git2::Time::new(self.at.0.div_euclid(1000), 0);
         git2::Signature::new(&self.name, &self.email, &time).map_err(|cause| Error::Argument {
             what: format!("identity {:?} <{}>", self.name, self.email),
-            reason: format!("{cause}; a name and an address without < > are needed"),
+            reason: format!("{cause}; a name and an email address without < or > are required"),
         })
     }
 
@@ -47,12 +47,12 @@ impl Person {
     }
 }
 
-/// The facts of one commit. Text that is not UTF-8 is shown with replacement characters.
+/// The metadata of one commit. Invalid UTF-8 is shown with replacement characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Commit {
     /// Id of the commit.
     pub id: CommitId,
-    /// Parents of the commit, the first one first; empty for a first commit.
+    /// Parents of the commit, in order; empty for a root commit.
     pub parents: Vec<CommitId>,
     /// The author.
     pub author: Person,
@@ -88,10 +88,10 @@ impl Commit {
     }
 }
 
-/// Most characters of a subject: it is stored with its commit and shown in tables.
+/// Maximum subject length in characters: the subject is stored with its commit and shown in tables.
 const SUBJECT_CHARS_MAX: usize = 1000;
 
-/// The subject of a commit, cut and safe to print.
+/// The subject of a commit, truncated and safe to print.
 pub(super) fn subject_of(commit: &git2::Commit<'_>) -> String {
     let subject = String::from_utf8_lossy(commit.summary_bytes().unwrap_or_default());
     model::text::printable(&subject).chars().take(SUBJECT_CHARS_MAX).collect()
@@ -163,9 +163,9 @@ impl Reader {
         Commit::of(&find_commit(&self.repo, id)?)
     }
 
-    /// The commits after `after` up to `tip` on the line of first parents, newest first.
+    /// The first-parent history after `after` up to `tip`, newest first.
     ///
-    /// Without `after`, the whole line. At most [`HISTORY_COMMITS_MAX`] commits.
+    /// Without `after`, the whole first-parent history. At most [`HISTORY_COMMITS_MAX`] commits.
     pub fn history(&self, after: Option<&CommitId>, tip: &CommitId) -> Result<Vec<Commit>> {
         let tip = find_commit(&self.repo, tip)?.id();
         let after = after.map(|id| find_commit(&self.repo, id)).transpose()?;

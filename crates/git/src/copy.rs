@@ -1,9 +1,9 @@
-//! The first fetch of a repository on this machine: copies the files of its object store.
+//! The first fetch of a local repository: copies the files of its object store.
 //!
-//! libgit2 would pack every object again and search for deltas, which takes as long as reading and
-//! checking the manifests afterwards. The copied objects are not checked here: an object is checked
-//! against its id whenever it is read, and after a damaged object the mirror is cloned again
-//! through libgit2. Unusual repositories are left to libgit2 as well.
+//! libgit2 would repack every object and search for deltas, which takes as long as reading and
+//! validating the manifests afterwards. The copied objects are not verified here: an object is
+//! verified against its ID whenever it is read, and a corrupt object causes the mirror to be cloned
+//! again through libgit2. Unusual repositories are also left to libgit2.
 
 use std::{
     ffi::OsStr,
@@ -13,7 +13,7 @@ use std::{
 
 use git2::Repository;
 
-/// Most loose objects that are copied one by one; with more, one pack of the wanted objects is
+/// Maximum number of loose objects copied one by one; above it, one pack of the required objects is
 /// faster and leaves fewer files.
 const LOOSE_MAX: usize = 2000;
 
@@ -33,8 +33,8 @@ pub(super) fn everything(path: &Path, to: &Repository, bytes_max: u64) -> bool {
     let done = copy(&from, &to, bytes_max, &mut copied);
     if let Err(error) = &done {
         tracing::debug!(event = "objects not copied", from = %from.display(), %error);
-        // A file that cannot be removed does no harm: damaged objects are found and repaired when
-        // they are read.
+        // A leftover file is harmless: corrupt objects are detected and repaired when they are
+        // read.
         copied.iter().for_each(|path| drop(fs::remove_file(path)));
     }
     done.is_ok()
@@ -56,7 +56,7 @@ fn copy(from: &Path, to: &Path, bytes_max: u64, copied: &mut Vec<PathBuf>) -> io
     take(packs(from)?)
 }
 
-/// Copies a file so that it appears complete or not at all.
+/// Copies a file atomically.
 fn put(from: &Path, to: &Path, copied: &mut Vec<PathBuf>) -> io::Result<()> {
     if let Some(folder) = to.parent() {
         fs::create_dir_all(folder)?;
@@ -77,7 +77,7 @@ fn loose(store: &Path) -> io::Result<Vec<PathBuf>> {
         let objects = objects.into_iter().filter(|name| is_hexadecimal(name, 38));
         found.extend(objects.map(|name| Path::new(&folder).join(name)));
         if found.len() > LOOSE_MAX {
-            return Err(unusual("many loose objects"));
+            return Err(unusual("too many loose objects"));
         }
     }
     Ok(found)
@@ -89,7 +89,7 @@ fn packs(store: &Path) -> io::Result<Vec<PathBuf>> {
     for name in names(&store.join("pack"))? {
         let index = Path::new("pack").join(name);
         match index.extension().and_then(OsStr::to_str) {
-            Some("promisor") => return Err(unusual("objects are elsewhere")),
+            Some("promisor") => return Err(unusual("objects are stored in a promisor remote")),
             Some("idx") => found.extend([index.with_extension("pack"), index]),
             _ => {}
         }

@@ -1,4 +1,4 @@
-//! The changes between two commits, found by walking only the folders whose ids differ.
+//! The changes between two commits, found by walking only the directories whose IDs differ.
 
 use std::{cmp::Ordering, path::Path};
 
@@ -23,8 +23,8 @@ pub enum Change {
         /// The new content.
         to: BlobId,
     },
-    /// The file is gone, or it became a link, a folder or too large; in these cases there is a
-    /// problem too.
+    /// The file was deleted, or it became a symlink, a directory or too large; those cases also
+    /// report a problem.
     Removed(BlobId),
 }
 
@@ -37,7 +37,7 @@ pub struct Diff {
     pub problems: Vec<Problem>,
 }
 
-/// The difference of one file as `git diff` shows it and `git apply` accepts it; `None` for a side
+/// The diff of one file as `git diff` shows it and `git apply` accepts it; `None` for a side
 /// without the file.
 pub fn patch(path: &str, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<String> {
     let at = Some(Path::new(path));
@@ -75,7 +75,7 @@ impl Reader {
         sides.folders(old, new, &root_prefix(root), 0)?;
         if new.is_none() {
             let message = format!(
-                "the folder {root:?} is not in commit {}; create it or change the configured path",
+                "directory {root:?} does not exist in commit {}; create it or change the configured path",
                 to.short()
             );
             sides.new.problem("", message);
@@ -113,7 +113,7 @@ impl<'a> Sides<'a> {
 
     fn tree(&self, id: Oid) -> Result<Tree<'a>> {
         let reader = self.new.reader;
-        reader.repo.find_tree(id).map_err(|cause| reader.meaning(cause))
+        reader.repo.find_tree(id).map_err(|cause| reader.explain_error(cause))
     }
 
     /// Walks two sorted lists of entries side by side.
@@ -149,7 +149,7 @@ impl<'a> Sides<'a> {
             if old.id() == new.id() && kind(old) == kind(new) {
                 return Ok(());
             }
-            if kind(old) == Kind::Folder && kind(new) == Kind::Folder {
+            if kind(old) == Kind::SourceDirectory && kind(new) == Kind::SourceDirectory {
                 let Ok(name) = proper_name(old.name_bytes()) else {
                     self.new.usable(new, prefix);
                     return Ok(());
@@ -163,11 +163,10 @@ impl<'a> Sides<'a> {
     }
 }
 
-/// Git's order inside a tree: by name, with '/' after a folder's name. Two entries are equal only
-/// when they have the same type, so that a file that became a folder is one removed and one added
-/// path.
+/// Git's tree order: by name, with '/' appended to directory names. Two entries are equal only if
+/// they have the same type, so a file that became a directory is one removed and one added path.
 fn git_order(one: &TreeEntry<'_>, other: &TreeEntry<'_>) -> Ordering {
-    let folder = |entry: &TreeEntry<'_>| (kind(entry) == Kind::Folder).then_some(b'/');
+    let folder = |entry: &TreeEntry<'_>| (kind(entry) == Kind::SourceDirectory).then_some(b'/');
     let ending = |entry: &TreeEntry<'_>| folder(entry).into_iter();
     let (a, b) = (one.name_bytes(), other.name_bytes());
     a.iter().copied().chain(ending(one)).cmp(b.iter().copied().chain(ending(other)))

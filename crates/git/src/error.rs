@@ -1,4 +1,4 @@
-//! Errors of a repository, grouped by the caller's reaction.
+//! Repository errors, grouped by how the caller handles them.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -7,15 +7,15 @@ use model::CommitId;
 /// The results of this crate's functions.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The reason why a call failed. Each variant needs a different reaction of the caller.
+/// Why a call failed. The caller handles each variant differently.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The address of the repository is not supported. Not retried: the configuration must change.
-    #[error("repository address {url:?}: {reason}")]
+    /// The repository URL is not supported. Not retried: the configuration must change.
+    #[error("repository URL {url:?}: {reason}")]
     Url {
-        /// The address without any password.
+        /// The URL without any password.
         url: String,
-        /// The mistake, and what to write instead.
+        /// What is wrong, and how to fix it.
         reason: String,
     },
     /// Git does not accept the name of a branch, tag or commit. Not retried.
@@ -23,53 +23,54 @@ pub enum Error {
     Reference {
         /// The name as given.
         name: String,
-        /// The mistake, and what to write instead.
+        /// What is wrong, and how to fix it.
         reason: String,
     },
-    /// A path, identity or text that cannot be put into a commit. Not retried: the caller erred.
+    /// A path, identity or text that cannot be put into a commit. Not retried: it is a caller
+    /// error.
     #[error("{what}: {reason}")]
     Argument {
         /// The argument.
         what: String,
-        /// The mistake in the argument.
+        /// What is wrong with the argument.
         reason: String,
     },
-    /// The remote does not answer, or has no repository. Retried with back-off; the last good
+    /// The remote does not respond, or has no repository. Retried with back-off; the last good
     /// commit stays in use.
-    #[error("cannot reach {url}: {reason}; check the address and that the server is up")]
+    #[error("cannot reach {url}: {reason}; check the URL and that the server is up")]
     Unreachable {
-        /// The address that was tried.
+        /// The URL that was tried.
         url: String,
-        /// The message of the network or the server.
+        /// The network or server error message.
         reason: String,
     },
     /// The remote did not finish in time. Retried with back-off; the mirror did not change.
     #[error(
-        "{url} did not answer within {after:?}; check the network, or raise source.fetchSeconds \
-         if the main repository is large"
+        "{url} did not respond within {after:?}; check the network, or increase source.fetchSeconds if the main \
+         repository is large"
     )]
     Timeout {
-        /// The address of the remote.
+        /// The URL of the remote.
         url: String,
         /// The time limit.
         after: Duration,
     },
-    /// The remote refuses access, or mainstay does not trust the remote. Retried slowly: a person
-    /// must fix it.
-    #[error("{url} refused access: {reason}")]
+    /// The remote denies access, or mainstay does not trust the remote. Retried slowly: it requires
+    /// a manual fix.
+    #[error("{url} denied access: {reason}")]
     Denied {
-        /// The address of the remote.
+        /// The URL of the remote.
         url: String,
-        /// The refusal, and what to change.
+        /// Why access was denied, and what to change.
         reason: String,
     },
-    /// The remote's TLS certificate is not trusted. Retried slowly: a person must fix it.
+    /// The remote's TLS certificate is not trusted. Retried slowly: it requires a manual fix.
     #[error(
         "the certificate of {url} is not trusted: {reason}; for a private CA, set source.caFile, \
          or `ca.crt` in the Secret of a GitSource"
     )]
     Certificate {
-        /// The address of the remote.
+        /// The URL of the remote.
         url: String,
         /// The result of the check.
         reason: String,
@@ -80,54 +81,56 @@ pub enum Error {
         "{reference} does not exist in {url}{there}; push it, or change the configured reference"
     )]
     Missing {
-        /// The address of the remote.
+        /// The URL of the remote.
         url: String,
-        /// The reference in words (`branch main`).
+        /// The reference in readable form (`branch main`).
         reference: String,
-        /// The existing branches, as the end of a sentence; empty when they are not known.
+        /// The existing branches, as a message suffix; empty if unknown.
         there: String,
     },
-    /// Objects are damaged or missing. [`super::Mirror::fetch`] returns this error after it has
-    /// cloned the repository again, so the remote itself is damaged. After this error of a
-    /// [`super::Reader`], a fetch repairs the mirror.
-    #[error("the repository {} is damaged: {reason}; run `git fsck` in the remote", path.display())]
+    /// Objects are corrupt or missing. [`super::Mirror::fetch`] returns this error after it has
+    /// cloned the repository again, so the remote itself is corrupt. If a [`super::Reader`] returns
+    /// it, the next fetch repairs the mirror.
+    #[error("repository {} is corrupt: {reason}; run `git fsck` in the remote", path.display())]
     Corrupt {
-        /// The damaged repository.
+        /// The corrupt repository.
         path: PathBuf,
-        /// The damage that was found.
+        /// The corruption that was found.
         reason: String,
     },
     /// The remote sent more bytes than the limit. Not retried before the tip moves or the limit is
     /// raised.
     #[error(
-        "{url} sent more than {bytes_max} bytes; make the repository smaller or raise the bound"
+        "{url} sent more than {bytes_max} bytes; reduce the repository size or increase the limit"
     )]
     Oversized {
-        /// The address of the remote.
+        /// The URL of the remote.
         url: String,
         /// The limit in bytes.
         bytes_max: u64,
     },
     /// Other writers moved the ref again before each push. The caller retries later.
-    #[error("{reference} kept moving: gave up after {attempts} attempts; it is tried again later")]
+    #[error(
+        "{reference} was updated concurrently: gave up after {attempts} attempts; will retry later"
+    )]
     Moved {
         /// The full ref name.
         reference: String,
         /// How many times the push was rebuilt.
         attempts: u32,
     },
-    /// The branch is gone or was set back, so changes to its last commit cannot be written. The
-    /// caller writes the whole tree.
-    #[error("{branch} has lost commits: it is written anew")]
+    /// The branch was deleted or rewound, so changes relative to its last commit cannot be written.
+    /// The caller writes the whole tree.
+    #[error("{branch} has lost commits; all of its files will be written again")]
     Lost {
         /// The name of the branch.
         branch: String,
     },
-    /// The remote refused the push (hook, protected branch). Retried slowly; shown with the output
+    /// The remote rejected the push (hook, protected branch). Retried slowly; shown with the output
     /// of the hook.
-    #[error("{url} refused the push to {reference}: {reason}")]
+    #[error("{url} rejected the push to {reference}: {reason}")]
     Rejected {
-        /// The address of the remote.
+        /// The URL of the remote.
         url: String,
         /// The full ref name.
         reference: String,
@@ -136,7 +139,7 @@ pub enum Error {
     },
     /// A commit cannot be reverted alone, since later commits changed the same lines. Not retried.
     #[error(
-        "commit {} cannot be merged: the branch changed {} too; merge it in a clone",
+        "cannot merge commit {}: the branch has conflicting changes in {}; merge it in a local clone",
         commit.short(),
         paths.join(", ")
     )]
@@ -148,15 +151,15 @@ pub enum Error {
     },
     /// The mirror does not have a commit. The caller fetches, or tells the user that the commit
     /// does not exist.
-    #[error("commit {commit} is not in the mirror; check the id, and that it was pushed")]
+    #[error("commit {commit} is not in the mirror; check the ID and that the commit was pushed")]
     Unknown {
         /// The requested id.
         commit: String,
     },
-    /// The disk with the mirror returned an error. Retried with back-off.
+    /// The mirror's disk returned an error. Retried with back-off.
     #[error("cannot use {}: {reason}", path.display())]
     Disk {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The operating system's message.
         reason: String,
@@ -178,15 +181,15 @@ impl Error {
         )
     }
 
-    /// The error for a disk that refused `path`.
+    /// The error for a failed disk operation on `path`.
     pub(super) fn disk(path: impl Into<PathBuf>, cause: &std::io::Error) -> Self {
         Self::Disk { path: path.into(), reason: cause.to_string() }
     }
 }
 
-/// Whether an error of libgit2 means damaged or missing objects, not a problem of the network or of
-/// an argument.
-pub(super) fn speaks_of_damage(cause: &git2::Error) -> bool {
+/// Whether a libgit2 error indicates corrupt or missing objects, rather than a network or argument
+/// problem.
+pub(super) fn indicates_corruption(cause: &git2::Error) -> bool {
     use git2::ErrorClass as Class;
     let class = matches!(
         cause.class(),
@@ -198,17 +201,16 @@ pub(super) fn speaks_of_damage(cause: &git2::Error) -> bool {
     class || repository || reference
 }
 
-/// Whether libgit2 refuses a repository because another user owns it. Its local transport loses the
-/// code.
+/// Whether libgit2 rejects a repository because another user owns it. Its local transport drops the
+/// error code.
 pub(super) fn is_ownership_error(cause: &git2::Error) -> bool {
     cause.code() == git2::ErrorCode::Owner || cause.message().contains("not owned by current user")
 }
 
-/// The advice for a repository that belongs to another user.
+/// The hint for a repository that is owned by another user.
 pub(super) fn owner_advice(path: &std::path::Path) -> String {
     format!(
-        "the folder belongs to another user; allow it by `git config --system --add safe.directory \
-         {}`",
+        "the directory is owned by another user; allow it with `git config --system --add safe.directory {}`",
         path.display()
     )
 }

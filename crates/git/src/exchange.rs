@@ -1,5 +1,4 @@
-//! One conversation with a remote: deadline, credentials, check of the server's key, and the
-//! meaning of errors.
+//! One exchange with a remote: deadline, credentials and error classification.
 
 use std::{
     cell::{Ref, RefCell},
@@ -7,27 +6,23 @@ use std::{
 };
 
 use git2::{
-    CertificateCheckStatus, Cred, CredentialType, Direction, Error as GitError, ErrorClass,
-    ErrorCode, FetchOptions, PushOptions, RemoteCallbacks, RemoteRedirect, Repository,
+    Cred, CredentialType, Direction, Error as GitError, ErrorClass, ErrorCode, FetchOptions,
+    PushOptions, RemoteCallbacks, RemoteRedirect, Repository,
 };
-use model::text;
 use pki::TrustAnchors;
 
 use super::{
     copy,
-    error::{Error, Result, is_ownership_error, owner_advice, speaks_of_damage},
-    known_hosts::{self, KeyMatch},
-    local,
-    relay::{CutReason, Relay, Speech, Target},
-    remote::{
-        Auth, PrivateKey, Remote, RemoteLocation, Scheme, folder_reason, ssh_user, without_password,
-    },
-    silence,
+    error::{Error, Result, indicates_corruption, is_ownership_error, owner_advice},
+    libgit2_setup, local,
+    relay::{ClientProtocol, CutReason, Relay, Target},
+    remote::{Auth, Remote, RemoteLocation, Scheme, directory_error, ssh_user, without_password},
+    ssh::{self, ConnectError, Connection, SshRepository},
     upstream::Route,
 };
 
-/// Most bytes that are kept of the output of a remote's hooks: a screenful for a condition.
-const WORDS_BYTES_MAX: usize = 4 << 10;
+/// Maximum bytes of remote hook output that are kept: one screenful, for a condition message.
+const HOOK_OUTPUT_BYTES_MAX: usize = 4 << 10;
 
 /// The deadline of a call, and its time limit.
 #[derive(Clone, Copy, Debug)]
@@ -43,22 +38,21 @@ impl Deadline {
     }
 }
 
-/// A conversation with one remote, made for one call and ended by its deadline.
+/// An exchange with one remote, created for one call and bounded by its deadline.
 pub(super) struct Exchange<'a> {
     remote: &'a Remote,
     location: RemoteLocation,
-    /// The address for libgit2.
+    /// The URL passed to libgit2.
     url: String,
     deadline: Deadline,
     relay: Option<Relay>,
-    talk: RefCell<Talk>,
+    talk: RefCell<ExchangeMessages>,
 }
 
-/// The messages of the conversation.
+/// The messages of the exchange.
 #[derive(Default)]
-pub(super) struct Talk {
+pub(super) struct ExchangeMessages {
     cut: Option<CutReason>,
-    distrust: Option<String>,
     /// The reason why a rotating password was not available.
     password_failure: Option<String>,
     attempts: u32,
@@ -66,14 +60,14 @@ pub(super) struct Talk {
     pub(super) is_sent: bool,
     /// The output of the remote's hooks.
     pub(super) words: String,
-    /// The refs that were refused, with the server's status.
+    /// The rejected refs, with the server's status.
     pub(super) refused: Vec<(String, String)>,
 }
 
 impl<'a> Exchange<'a> {
-    /// Prepares a conversation. Nothing is sent yet.
+    /// Prepares an exchange. Nothing is sent yet.
     pub(super) fn new(remote: &'a Remote, deadline: Deadline) -> Result<Self> {
-        silence::bound();
+        libgit2_setup::initialize().map_err(Error::Git)?;
         remote.check()?;
         let location = RemoteLocation::parse(&remote.url)?;
         let relay = start_relay(remote, &location, deadline.until)?;
@@ -82,7 +76,7 @@ impl<'a> Exchange<'a> {
         Ok(Self { remote, location, url, deadline, relay, talk })
     }
 
-    /// The folder of a local remote.
+    /// The directory of a local remote.
     pub(super) fn local(&self) -> Option<&std::path::Path> {
         match &self.location {
             RemoteLocation::Local(path) => Some(path),
@@ -90,8 +84,8 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Fetches a ref of a local remote without a conversation when it moved by a small step;
-    /// otherwise `None`.
+    /// Fetches a ref of a local remote without the Git protocol if the update is small; otherwise
+    /// `None`.
     pub(super) fn step(&self, repo: &Repository, full_name: &str) -> Option<git2::Oid> {
         local::bring(self.local()?, repo, full_name, self.remote.received_bytes_max)
     }
@@ -105,7 +99,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// The messages so far.
-    pub(super) fn talk(&self) -> Ref<'_, Talk> {
+    pub(super) fn talk(&self) -> Ref<'_, ExchangeMessages> {
         self.talk.borrow()
     }
 
@@ -115,21 +109,57 @@ impl<'a> Exchange<'a> {
         repo: &Repository,
         body: impl FnOnce(&mut git2::Remote<'_>) -> Result<T, GitError>,
     ) -> Result<T> {
-        if let Some(reason) = self.local().and_then(folder_reason) {
+        if let Some(reason) = self.local().and_then(directory_error) {
             return Err(Error::Unreachable { url: self.shown(), reason });
         }
         // Each connection may ask for credentials once.
         self.talk.borrow_mut().attempts = 0;
-        let talked = repo.remote_anonymous(&self.url).and_then(|mut remote| {
+        self.with_remote(repo, |remote| {
             let callbacks = self.callbacks();
             let mut connection = remote.connect_auth(Direction::Fetch, Some(callbacks), None)?;
             body(connection.remote())
-        });
-        talked.map_err(|cause| self.meaning(cause))
+        })
     }
 
-    /// Pushes `refspecs`, each `source:target`. A refused ref is in [`Talk::refused`], not an
-    /// error.
+    /// Runs `body` with libgit2's handle of the remote. For SSH, it connects and logs in first.
+    fn with_remote<T>(
+        &self,
+        repo: &Repository,
+        body: impl FnOnce(&mut git2::Remote<'_>) -> Result<T, GitError>,
+    ) -> Result<T> {
+        let run = || body(&mut repo.remote_anonymous(&self.url)?);
+        let result = match self.connect_ssh()? {
+            Some(connection) => connection.provide(run),
+            None => run(),
+        };
+        result.map_err(|cause| self.explain_error(cause))
+    }
+
+    /// `None` if the remote does not use SSH.
+    fn connect_ssh(&self) -> Result<Option<Connection>> {
+        let (RemoteLocation::Server { scheme: Scheme::Ssh, user, host, port, path }, Some(relay)) =
+            (&self.location, &self.relay)
+        else {
+            return Ok(None);
+        };
+        let (user, host) = (ssh_user(user.as_deref()), host.trim_matches(['[', ']']));
+        let repository = SshRepository { user, host, port: *port, path };
+        match Connection::open(&repository, &self.remote.auth, relay.port()) {
+            Ok(connection) => Ok(Some(connection)),
+            Err(ConnectError::Denied(reason)) => Err(Error::Denied { url: self.shown(), reason }),
+            Err(ConnectError::Failed(cause)) => {
+                let message = format!("SSH connection failed: {cause}");
+                Err(self.explain_error(GitError::new(
+                    ErrorCode::GenericError,
+                    ErrorClass::Ssh,
+                    message,
+                )))
+            }
+        }
+    }
+
+    /// Pushes `refspecs`, each `source:target`. A rejected ref is recorded in
+    /// [`ExchangeMessages::refused`] and is not an error.
     pub(super) fn push(
         &self,
         repo: &Repository,
@@ -165,9 +195,7 @@ impl<'a> Exchange<'a> {
             .remote_callbacks(callbacks)
             .packbuilder_parallelism(1)
             .follow_redirects(RemoteRedirect::None);
-        repo.remote_anonymous(&self.url)
-            .and_then(|mut remote| remote.push(refspecs, Some(&mut options)))
-            .map_err(|cause| self.meaning(cause))
+        self.with_remote(repo, |remote| remote.push(refspecs, Some(&mut options)))
     }
 
     /// The options of a fetch inside [`Exchange::fetching`].
@@ -181,25 +209,21 @@ impl<'a> Exchange<'a> {
         options
     }
 
-    /// The address of the remote without a password.
+    /// The URL of the remote without a password.
     pub(super) fn shown(&self) -> String {
         without_password(&self.remote.url)
     }
 
     fn callbacks(&self) -> RemoteCallbacks<'_> {
         let mut callbacks = RemoteCallbacks::new();
-        callbacks.credentials(|_, user, allowed| self.credentials(user, allowed));
-        callbacks.certificate_check(|certificate, _| match certificate.as_hostkey() {
-            Some(key) => self.check_host(key),
-            None => Ok(CertificateCheckStatus::CertificatePassthrough),
-        });
+        callbacks.credentials(|_, _, allowed| self.credentials(allowed));
         callbacks.transfer_progress(|progress| {
             let oversized = progress.received_bytes() as u64 > self.remote.received_bytes_max;
             !oversized && !self.overdue() || self.stop(oversized)
         });
         callbacks.sideband_progress(|bytes| {
             let mut talk = self.talk.borrow_mut();
-            let room = WORDS_BYTES_MAX.saturating_sub(talk.words.len());
+            let room = HOOK_OUTPUT_BYTES_MAX.saturating_sub(talk.words.len());
             let text = String::from_utf8_lossy(bytes);
             talk.words.extend(text.chars().take(room));
             drop(talk);
@@ -219,20 +243,17 @@ impl<'a> Exchange<'a> {
         false
     }
 
-    /// Returns the configured credentials once; libgit2 asks again each time a server refuses them.
-    fn credentials(&self, user: Option<&str>, allowed: CredentialType) -> Result<Cred, GitError> {
+    /// Returns the configured credentials once; libgit2 asks again each time a server rejects them.
+    fn credentials(&self, allowed: CredentialType) -> Result<Cred, GitError> {
         let no = |words: &str| Err(GitError::new(ErrorCode::Auth, ErrorClass::Callback, words));
-        if allowed.contains(CredentialType::USERNAME) {
-            return Cred::username(ssh_user(user));
-        }
         let attempts = {
             let mut talk = self.talk.borrow_mut();
             talk.attempts += 1;
             talk.attempts
         };
         match &self.remote.auth {
-            Auth::None => no("it asks for credentials and none are configured"),
-            _ if attempts > 1 => no("it does not accept the configured credentials"),
+            Auth::None => no("authentication is required, but no credentials are configured"),
+            _ if attempts > 1 => no("the configured credentials were rejected"),
             Auth::Password { user, password }
                 if allowed.contains(CredentialType::USER_PASS_PLAINTEXT) =>
             {
@@ -249,69 +270,16 @@ impl<'a> Exchange<'a> {
                     }
                 }
             }
-            Auth::Key { private_key, passphrase, .. }
-                if allowed.contains(CredentialType::SSH_KEY) =>
-            {
-                let (user, phrase) = (ssh_user(user), passphrase.as_deref());
-                let path = match private_key {
-                    PrivateKey::Text(text) => {
-                        return Cred::ssh_key_from_memory(user, None, text, phrase);
-                    }
-                    PrivateKey::File(path) => path,
-                };
-                // libssh2 reads only files with the line breaks and encoding of Unix, so a file of
-                // another editor is converted here.
-                match resaved(path) {
-                    Some(text) => Cred::ssh_key_from_memory(user, None, &text, phrase),
-                    None => Cred::ssh_key(user, None, path, phrase),
-                }
-            }
-            _ => no("it asks for another kind of credentials than the configured one"),
+            _ => no("the server requires a different type of credentials than the one configured"),
         }
-    }
-
-    fn check_host(
-        &self,
-        key: &git2::cert::CertHostkey<'_>,
-    ) -> Result<CertificateCheckStatus, GitError> {
-        let reason = match (&self.remote.auth, &self.location, key.hostkey(), key.hostkey_type()) {
-            (
-                Auth::Key { known_hosts, .. },
-                RemoteLocation::Server { host, port, .. },
-                Some(wire),
-                Some(sort),
-            ) => {
-                let host = host.trim_matches(['[', ']']);
-                match known_hosts::verify(known_hosts, host, *port, sort.name(), wire) {
-                    KeyMatch::Known => return Ok(CertificateCheckStatus::CertificateOk),
-                    KeyMatch::Changed => {
-                        "its host key is not the one in known_hosts: either it was \
-                                         replaced, or this is not the server"
-                            .into()
-                    }
-                    KeyMatch::Revoked => "its host key is revoked in known_hosts".into(),
-                    KeyMatch::Unnamed => format!(
-                        "known_hosts has no {} key of it; add the output of ssh-keyscan after \
-                         checking it",
-                        sort.name()
-                    ),
-                }
-            }
-            _ => "an SSH address needs a key and known_hosts".into(),
-        };
-        self.talk.borrow_mut().distrust = Some(reason);
-        Err(GitError::new(ErrorCode::Certificate, ErrorClass::Callback, "host key not trusted"))
     }
 
     /// Turns an error of libgit2 into an [`Error`].
-    fn meaning(&self, cause: GitError) -> Error {
+    fn explain_error(&self, cause: GitError) -> Error {
         let url = self.shown();
         let talk = self.talk.borrow();
         let cut = talk.cut.or_else(|| self.relay.as_ref().and_then(Relay::cut));
-        if let Some(reason) = &talk.distrust {
-            return Error::Denied { url, reason: reason.clone() };
-        }
-        // The remote has refused nothing, so a push must not count as rejected.
+        // The remote has rejected nothing, so a push must not be treated as rejected.
         if let Some(reason) = &talk.password_failure {
             return Error::Unreachable { url, reason: reason.clone() };
         }
@@ -330,15 +298,15 @@ impl<'a> Exchange<'a> {
         if let Some(reason) = self.relay.as_ref().and_then(Relay::failure) {
             return Error::Unreachable { url, reason };
         }
-        self.meaning_of_words(url, cause)
+        self.classify_message(url, cause)
     }
 
-    fn meaning_of_words(&self, url: String, cause: GitError) -> Error {
+    fn classify_message(&self, url: String, cause: GitError) -> Error {
         let words = cause.message().to_owned();
-        // OpenSSL reports a socket without bytes for too long in these words.
+        // This is how OpenSSL reports a socket read timeout.
         let silent = words.contains("Resource temporarily unavailable");
         if silent || cause.code() == ErrorCode::Timeout {
-            let after = Duration::from_millis(silence::SILENCE_MS_MAX.unsigned_abs().into());
+            let after = Duration::from_millis(libgit2_setup::IDLE_TIMEOUT_MS.unsigned_abs().into());
             return Error::Timeout { url, after };
         }
         let denied = cause.code() == ErrorCode::Auth
@@ -347,8 +315,7 @@ impl<'a> Exchange<'a> {
             || words.contains("authenticat");
         let network = matches!(cause.class(), ErrorClass::Net | ErrorClass::Http | ErrorClass::Ssh);
         if words.contains("object format") {
-            let reason = "its commits have SHA-256 ids, which are not supported yet; convert it to \
-                          SHA-1";
+            let reason = "the repository uses SHA-256 object IDs, which are not supported yet; convert it to SHA-1";
             return Error::Url { url, reason: reason.into() };
         }
         if is_ownership_error(&cause) {
@@ -359,11 +326,12 @@ impl<'a> Exchange<'a> {
             if let Auth::Rotating { password, .. } = &self.remote.auth {
                 password.refused();
             }
-            // libgit2's message when a host refuses a password without asking for another one.
-            let is_refusal = words.contains("we do not support") && self.talk.borrow().attempts > 0;
+            // libgit2's message when a host rejects a password without asking for another one.
+            let is_rejected =
+                words.contains("we do not support") && self.talk.borrow().attempts > 0;
             let words =
-                if is_refusal { "it does not accept the configured credentials" } else { &words };
-            let reason = format!("{words}; check the configured credentials and their rights");
+                if is_rejected { "the configured credentials were rejected" } else { &words };
+            let reason = format!("{words}; check the configured credentials and their permissions");
             return Error::Denied { url, reason };
         }
         if matches!(cause.class(), ErrorClass::Ssl) || cause.code() == ErrorCode::Certificate {
@@ -374,19 +342,12 @@ impl<'a> Exchange<'a> {
         if network || absent || system {
             return Error::Unreachable { url, reason: words };
         }
-        if speaks_of_damage(&cause) {
+        if indicates_corruption(&cause) {
             let path = self.local().map_or_else(|| url.into(), std::path::Path::to_path_buf);
             return Error::Corrupt { path, reason: words };
         }
         Error::Git(cause)
     }
-}
-
-/// The converted text of a key file that has a byte-order mark, other line breaks than Unix, or
-/// another encoding; `None` when no conversion is needed.
-fn resaved(path: &std::path::Path) -> Option<String> {
-    let bytes = std::fs::read(path).ok()?;
-    text::decode_lines(&bytes).ok().filter(|text| text.as_bytes() != bytes)
 }
 
 fn start_relay(
@@ -399,38 +360,37 @@ fn start_relay(
     let proxy = remote.proxies.select(scheme.name(), host, *port);
     let proxy =
         proxy.map_err(|error| Error::Unreachable { url: url(), reason: error.to_string() })?;
-    // libgit2 has one set of CAs for the whole process, and 1.9.7 hangs for ever after a failed
-    // certificate check inside a proxy connection, so in these cases the relay does the TLS.
+    // libgit2 has one set of CAs for the whole process, and 1.9.7 hangs forever after a failed
+    // certificate check inside a proxy connection, so in these cases the relay handles TLS.
     // Otherwise libgit2 connects directly, and accepts the certificates that Git accepts. Its
-    // deadline applies only while a pack arrives, and `silence` limits the other waits.
+    // deadline applies only while a pack is being received, and `libgit2_setup` limits the other
+    // waits.
     let tls = match scheme {
         Scheme::Https if proxy.is_none() && remote.anchors == TrustAnchors::System => {
             return Ok(None);
         }
         Scheme::Https => Some(remote.anchors.client().map_err(|error| Error::Certificate {
             url: url(),
-            reason: format!("the CA cannot be used: {error}"),
+            reason: format!("cannot use the CA: {error}"),
         })?),
         Scheme::Http | Scheme::Ssh => None,
     };
     let speech = match scheme {
-        Scheme::Ssh => Speech::Tunnel,
-        Scheme::Http | Scheme::Https => Speech::Http,
+        Scheme::Ssh => ClientProtocol::Tunnel,
+        Scheme::Http | Scheme::Https => ClientProtocol::Http,
     };
     let target = Target { route: Route { host: host.clone(), port: *port, proxy, tls }, speech };
     Relay::start(target, until, remote.received_bytes_max).map(Some).map_err(|cause| {
-        let reason = format!("this machine cannot open a loopback port: {cause}");
+        let reason = format!("cannot open a loopback port on this host: {cause}");
         Error::Unreachable { url: url(), reason }
     })
 }
 
-/// The address for libgit2: the relay's port, if there is a relay.
+/// The URL passed to libgit2: the relay's port, if there is a relay.
 fn address(location: &RemoteLocation, relay: Option<&Relay>) -> String {
     match (location, relay) {
         (RemoteLocation::Local(path), _) => path.display().to_string(),
-        (RemoteLocation::Server { scheme: Scheme::Ssh, user, path, .. }, Some(relay)) => {
-            format!("ssh://{}@127.0.0.1:{}{path}", ssh_user(user.as_deref()), relay.port())
-        }
+        (RemoteLocation::Server { scheme: Scheme::Ssh, .. }, _) => ssh::URL.into(),
         (RemoteLocation::Server { user, path, .. }, Some(relay)) => {
             format!("http://{}127.0.0.1:{}{path}", at(user), relay.port())
         }

@@ -1,4 +1,4 @@
-//! The direct content of a folder, and ids that change with a folder's content.
+//! Directory listings, and IDs that change with a directory's content.
 
 use std::collections::BTreeMap;
 
@@ -11,24 +11,24 @@ use super::{
     tree::{File, Kind, Limits, Walk, root_prefix},
 };
 
-/// The id of a folder and everything below it: equal ids mean equal files.
+/// The ID of a directory and everything below it: equal IDs mean equal files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FolderId(Oid);
+pub struct DirectoryId(Oid);
 
-/// The direct content of a folder.
+/// The direct children of a directory.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
-    /// The folders in it, by name.
-    pub folders: BTreeMap<String, FolderId>,
+    /// Its subdirectories, by name.
+    pub folders: BTreeMap<String, DirectoryId>,
     /// The paths of the files in it, in order.
     pub files: Vec<String>,
-    /// The unusable paths in the folder.
+    /// The unusable paths in the directory.
     pub problems: Vec<Problem>,
 }
 
 impl Reader {
-    /// The direct content of a folder of a commit; `None` when there is no such folder. Unusable
-    /// paths are reported when `wanted` accepts them.
+    /// Lists the direct children of a directory in a commit; `None` if the directory does not
+    /// exist. Unusable paths are reported if `wanted` accepts them.
     pub fn listing(
         &self,
         commit: &CommitId,
@@ -36,15 +36,15 @@ impl Reader {
         wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Option<Listing>> {
         let Some(id) = self.tree_at(commit, root)? else { return Ok(None) };
-        let tree = self.repo.find_tree(id).map_err(|cause| self.meaning(cause))?;
+        let tree = self.repo.find_tree(id).map_err(|cause| self.explain_error(cause))?;
         let (prefix, limits) = (root_prefix(root), Limits::default());
         let mut walk = Walk::new(self, wanted, &limits);
         let mut listing = Listing::default();
         for entry in &tree {
             match walk.usable(&entry, &prefix) {
-                Some((path, Kind::Folder)) => {
+                Some((path, Kind::SourceDirectory)) => {
                     let name = path[prefix.len()..].to_owned();
-                    listing.folders.insert(name, FolderId(entry.id()));
+                    listing.folders.insert(name, DirectoryId(entry.id()));
                 }
                 Some((path, _)) => listing.files.push(path),
                 None => {}
@@ -54,16 +54,16 @@ impl Reader {
         Ok(Some(listing))
     }
 
-    /// The id of a folder of a commit; `None` when there is no such folder.
-    pub fn folder(&self, commit: &CommitId, path: &str) -> Result<Option<FolderId>> {
-        Ok(self.tree_at(commit, path)?.map(FolderId))
+    /// The ID of a directory in a commit; `None` if the directory does not exist.
+    pub fn folder(&self, commit: &CommitId, path: &str) -> Result<Option<DirectoryId>> {
+        Ok(self.tree_at(commit, path)?.map(DirectoryId))
     }
 
-    /// The files in a folder at `path` and below it that `wanted` accepts. Unusable paths are left
-    /// out: [`Reader::listing`] reports them.
+    /// The files under the directory at `path` that `wanted` accepts, recursively. Unusable paths
+    /// are omitted: [`Reader::listing`] reports them.
     pub fn files_in(
         &self,
-        folder: FolderId,
+        folder: DirectoryId,
         path: &str,
         wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Vec<File>> {

@@ -1,4 +1,4 @@
-//! The branches of a remote, and its main branch.
+//! The branches of a remote, and its default branch.
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 
@@ -19,15 +19,15 @@ const FIRST: &str = "main";
 /// The prefix of branches that mainstay writes.
 const OURS: &str = "mainstay/";
 
-/// Most branches that an error names.
+/// Maximum number of branches listed in an error.
 const NAMED_MAX: usize = 5;
 
 /// The branches of a remote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Heads {
-    /// The branch that the remote's `HEAD` names; it may not exist.
+    /// The branch that the remote's `HEAD` points to; it may not exist.
     head: Option<String>,
-    /// The branches of the remote, without those of mainstay.
+    /// The branches of the remote, excluding mainstay's own.
     there: BTreeSet<String>,
 }
 
@@ -37,9 +37,9 @@ impl Heads {
         self.there.is_empty()
     }
 
-    /// The main branch of the remote. `HEAD` may name a missing branch (a repository was created
-    /// for `master` and got `main`): then the only branch counts, or `main`; otherwise this is an
-    /// error.
+    /// The default branch of the remote. If `HEAD` points to a missing branch (a repository was
+    /// created for `master`, but `main` was pushed), falls back to the only branch, or to `main`;
+    /// otherwise returns an error.
     pub(super) fn own(&self) -> Result<String> {
         if let Some(head) = self.head.as_ref().filter(|head| self.there.contains(*head)) {
             return Ok(head.clone());
@@ -50,26 +50,32 @@ impl Heads {
             _ if self.there.contains(FIRST) => Ok(FIRST.to_owned()),
             _ => Err(Error::Reference {
                 name: "HEAD".to_owned(),
-                reason: format!("names no branch that is there{self}; say which one is followed"),
+                reason: format!(
+                    "does not point to an existing branch{self}; specify the branch to track"
+                ),
             }),
         }
     }
 }
 
-/// The branches as the end of a sentence: `; there are dev and master`.
+/// The branches as a message suffix: `; available branches: dev and master`.
 impl fmt::Display for Heads {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let named: Vec<&str> = self.there.iter().take(NAMED_MAX).map(String::as_str).collect();
         match (named.as_slice(), self.there.len()) {
-            ([], _) => f.write_str("; there is no branch yet"),
-            ([only], _) => write!(f, "; there is {only}"),
-            (all, n) if n > all.len() => write!(f, "; there are {} and others", all.join(", ")),
-            ([all @ .., last], _) => write!(f, "; there are {} and {last}", all.join(", ")),
+            ([], _) => f.write_str("; the repository has no branches yet"),
+            ([only], _) => write!(f, "; available branch: {only}"),
+            (all, n) if n > all.len() => {
+                write!(f, "; available branches: {} and others", all.join(", "))
+            }
+            ([all @ .., last], _) => {
+                write!(f, "; available branches: {} and {last}", all.join(", "))
+            }
         }
     }
 }
 
-/// Asks a remote for its branches.
+/// Lists the branches of a remote.
 pub(super) fn advertised(repo: &Repository, exchange: &Exchange<'_>) -> Result<Heads> {
     let short = |name: &str| name.strip_prefix(HEADS).map(str::to_owned);
     exchange.fetching(repo, |remote| {
@@ -83,7 +89,7 @@ pub(super) fn advertised(repo: &Repository, exchange: &Exchange<'_>) -> Result<H
     })
 }
 
-/// The main branch of a remote; `main` when the remote has no branch yet.
+/// The default branch of a remote; `main` if the remote has no branches yet.
 pub fn own_branch(remote: &Remote, within: Duration) -> Result<String> {
     let beside = tempfile::tempdir().map_err(|cause| Error::disk(std::env::temp_dir(), &cause))?;
     let repo = Repository::init_bare(beside.path())?;
@@ -116,6 +122,6 @@ mod tests {
         assert_eq!(own("", &["trunk"]).unwrap(), "trunk");
         assert_eq!(own("master", &[]).unwrap(), "main");
         let why = own("gone", &["dev", "trunk"]).unwrap_err();
-        assert!(why.contains("there are dev and trunk"), "{why}");
+        assert!(why.contains("available branches: dev and trunk"), "{why}");
     }
 }

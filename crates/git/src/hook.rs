@@ -1,40 +1,40 @@
-//! Decides whether a webhook asks for a fetch. Pure: no HTTP here.
+//! Decides whether a webhook should trigger a fetch. Pure: no HTTP here.
 //!
-//! The signature is checked over the raw body before the body is parsed. The body is not trusted:
+//! The signature is verified over the raw body before the body is parsed. The body is not trusted:
 //! it can only cause an earlier fetch.
 
 use hmac::{Hmac, KeyInit, Mac};
 use serde::Deserialize;
 use sha2::Sha256;
 
-/// Most bytes of a body; the caller stops reading there. GitHub's bodies for pushes have tens of
+/// Maximum body size in bytes; the caller stops reading there. GitHub's push payloads are tens of
 /// KB.
 pub const HOOK_BYTES_MAX: usize = 1 << 20;
 
-/// The meaning of a webhook.
+/// The classification of a webhook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HookMessage {
-    /// The hook is genuine and may concern the desired reference: fetch.
+    /// The webhook is authentic and may concern the tracked reference: fetch.
     Desired,
-    /// The hook is genuine and concerns another branch: plan that branch.
+    /// The webhook is authentic and concerns another branch: plan that branch.
     Branch,
-    /// The hook is genuine and concerns another ref (for example mainstay's status branch): answer
-    /// 200 and do nothing.
+    /// The webhook is authentic and concerns another ref (for example mainstay's status branch):
+    /// respond with 200 and do nothing.
     OtherRef,
-    /// The hook carries no signature or token: answer 401.
+    /// The webhook has no signature or token: respond with 401.
     Unsigned,
-    /// The signature or token is wrong: answer 403.
+    /// The signature or token is wrong: respond with 403.
     Forged,
-    /// The body is larger than [`HOOK_BYTES_MAX`]: answer 400.
+    /// The body is larger than [`HOOK_BYTES_MAX`]: respond with 400.
     Oversized,
 }
 
-/// Checks one delivery.
+/// Verifies one delivery.
 ///
-/// `header` looks up a header by its lower-case name. `reference` is the full name of the desired
-/// ref (`refs/heads/main`), or `None` when every push counts. Understands `X-Hub-Signature-256`
-/// (GitHub, Gitea, Forgejo), `X-Hub-Signature` with SHA-256 (Bitbucket), `X-Gitea-Signature` and
-/// `X-Gitlab-Token`. An empty secret accepts nothing.
+/// `header` looks up a header by its lower-case name. `reference` is the full name of the tracked
+/// ref (`refs/heads/main`), or `None` to match every push. Supports `X-Hub-Signature-256` (GitHub,
+/// Gitea, Forgejo), `X-Hub-Signature` with SHA-256 (Bitbucket), `X-Gitea-Signature` and
+/// `X-Gitlab-Token`. An empty secret rejects everything.
 pub fn verify<'h>(
     secret: &[u8],
     header: impl Fn(&str) -> Option<&'h str>,
@@ -78,8 +78,8 @@ fn is_signed(secret: &[u8], body: &[u8], hex: &str) -> bool {
     mac.verify_slice(&signature).is_ok()
 }
 
-/// Whether the token is the secret. Both go through the MAC, so that the time of the comparison
-/// does not show a length or prefix.
+/// Whether the token equals the secret. Both go through the MAC, so that timing does not leak a
+/// length or prefix.
 fn is_token(secret: &[u8], token: &str) -> bool {
     let keyed = || Hmac::<Sha256>::new_from_slice(secret);
     let (Ok(mut sent_mac), Ok(mut wanted)) = (keyed(), keyed()) else { return false };
@@ -103,8 +103,8 @@ struct Push {
     reference: Option<String>,
 }
 
-/// A body that names another ref does not concern the desired ref; a body that names no ref, or is
-/// not JSON, may concern it.
+/// A body that specifies another ref does not concern the tracked ref; a body that specifies no
+/// ref, or is not JSON, might.
 fn concerns(body: &[u8], wanted: Option<&str>) -> HookMessage {
     let named = serde_json::from_slice::<Push>(body).ok().and_then(|push| push.reference);
     match (named, wanted) {

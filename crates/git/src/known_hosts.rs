@@ -1,7 +1,6 @@
 //! Checks a server's SSH key against the text of a `known_hosts` file. Pure.
 //!
-//! libgit2 reads only the file of the user that runs the process; a cluster's keys come from its
-//! configuration. Format: sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT".
+//! Format: sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT".
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use hmac::{Hmac, KeyInit, Mac};
@@ -14,7 +13,7 @@ pub(super) enum KeyMatch {
     Known,
     /// The host has other keys: a wrong server, or a new key.
     Changed,
-    /// The host is not in the text, or only with keys of other algorithms.
+    /// The host is not listed, or only with keys of other algorithms.
     Unnamed,
     /// An `@revoked` line revokes the key.
     Revoked,
@@ -45,7 +44,12 @@ pub(super) fn verify(text: &str, host: &str, port: u16, algorithm: &str, key: &[
     key_match
 }
 
-/// Whether a hosts field (plain names with commas, or one hashed name) names the host.
+/// Whether the text lists a key with this algorithm for the host.
+pub(super) fn has_key(text: &str, host: &str, port: u16, algorithm: &str) -> bool {
+    matches!(verify(text, host, port, algorithm, &[]), KeyMatch::Changed)
+}
+
+/// Whether a hosts field (comma-separated names, or one hashed name) matches the host.
 fn names(field: &str, name: &str) -> bool {
     match field.strip_prefix("|1|") {
         Some(hashed) => is_hash_of(hashed, name).unwrap_or(false),

@@ -1,26 +1,22 @@
-//! Git: reads commits of the desired branch, and writes status, notes and commits to the remote.
+//! Git: reads commits of the tracked branch, and writes status, notes and commits to the remote.
 //!
-//! In: the address of a repository ([`Remote`]), commit ids, files to write. Out: tips
-//! ([`Fetched`]), files by path ([`Files`]), changed paths ([`Diff`]), facts of commits
-//! ([`Commit`]), pushed commits ([`Pushed`]). Called by `gitops` (mirror, tree),
-//! `gitops::status` (writeback) and the API server (hook). Every call blocks, with
-//! the time limit `within`; callers run it on a blocking thread. Only [`watch`] has a channel.
+//! In: a repository URL ([`Remote`]), commit IDs, files to write. Out: tips ([`Fetched`]), files by
+//! path ([`Files`]), changed paths ([`Diff`]), commit metadata ([`Commit`]), pushed commits
+//! ([`Pushed`]). Called by `gitops` (mirror, tree), `gitops::status` (writeback) and the API server
+//! (hook). Every call blocks, with the timeout `within`; callers run it on a blocking thread. Only
+//! [`watch`] has a channel.
 //!
-//! libgit2 cannot be interrupted while it waits for a server, so every byte of a server goes
-//! through `relay`, which closes the connection at the deadline or at the limit of bytes. HTTPS
-//! without a proxy or a CA of its own relies on libgit2's limit on silence (`silence`). One case
-//! remains: a path on a network file system that hangs also hangs the caller's blocking thread, as
-//! in any program.
+//! libgit2 cannot be interrupted while it waits for a server, so all server traffic goes through
+//! `relay`, which closes the connection at the deadline or the byte limit. HTTPS without a proxy or
+//! a custom CA relies on libgit2's idle timeout (`libgit2_setup`). One case remains: a path on a
+//! hung network file system also hangs the caller's blocking thread, as in any program.
 //!
-//! There is one bare mirror and no work tree, so links, submodules, hooks and filters have no
-//! effect. (The exception is the work tree of a person, which [`Worktree`] reads in that person's
-//! process.) This crate never decides the meaning of a file. It never starts a process except `gpg`
-//! (for OpenPGP signatures, when keys for them are configured). It changes the desired branch only
-//! in [`Mirror::deliver`], [`Mirror::promote`], [`Mirror::approve`] and [`Mirror::begin`].
-#![expect(
-    clippy::disallowed_methods,
-    reason = "I/O: deadlines of network calls, files of the mirror"
-)]
+//! There is one bare mirror and no working tree, so symlinks, submodules, hooks and filters have no
+//! effect. (The exception is a user's working tree, which [`Worktree`] reads in that user's
+//! process.) This crate never interprets a file. It never starts a process except `gpg` (for
+//! OpenPGP signatures, when keys for them are configured). It changes the tracked branch only in
+//! [`Mirror::deliver`], [`Mirror::promote`], [`Mirror::approve`] and [`Mirror::begin`].
+#![expect(clippy::disallowed_methods, reason = "I/O: network deadlines and mirror files")]
 
 mod approve;
 mod bases;
@@ -37,6 +33,7 @@ mod folders;
 mod heads;
 pub mod hook;
 mod known_hosts;
+mod libgit2_setup;
 mod local;
 mod local_commit;
 mod mirror;
@@ -48,7 +45,7 @@ mod receive;
 mod relay;
 mod remote;
 mod shorten;
-mod silence;
+mod ssh;
 mod status;
 mod tree;
 mod upstream;
@@ -61,7 +58,7 @@ pub use branches::{Merged, TIPS_MAX};
 pub use commit::{Commit, HISTORY_COMMITS_MAX, Message, Person};
 pub use diff::{Change, Diff, patch};
 pub use error::{Error, Result};
-pub use folders::{FolderId, Listing};
+pub use folders::{DirectoryId, Listing};
 pub use heads::own_branch;
 pub use local_commit::Delivery;
 pub use mirror::{Fetched, Mirror, Reader, Relation};
@@ -77,16 +74,17 @@ pub use tree::{
 pub use verify::{Keys, SIGNED_COMMITS_MAX, SigningKey, public_key};
 pub use worktree::Worktree;
 
-/// The ref that holds mainstay's notes on desired commits (`git log --show-notes=mainstay`).
+/// The ref with mainstay's notes on commits of the tracked branch (`git log
+/// --show-notes=mainstay`).
 pub const NOTES_REFERENCE: &str = "refs/notes/mainstay";
 
-/// The ref with the plans of branches: the changes that a merge of the noted commit into the
-/// desired branch would make (`git log --show-notes=mainstay-plan`).
+/// The ref with the plans of branches: the changes that merging the annotated commit into the
+/// tracked branch would make (`git log --show-notes=mainstay-plan`).
 pub const PLAN_NOTES_REFERENCE: &str = "refs/notes/mainstay-plan";
 
 /// The branch with the state of every object.
 pub const STATUS_BRANCH: &str = "mainstay/status";
-/// The branch with the commits that the status branch had before it began again.
+/// The branch with the commits that the status branch had before its history was truncated.
 pub const EARLIER_STATUS_BRANCH: &str = "mainstay/status-earlier";
 
 #[cfg(test)]

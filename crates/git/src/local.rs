@@ -1,23 +1,23 @@
-//! Fetches a new tip of a repository on this machine object by object.
+//! Fetches a new tip of a local repository object by object.
 //!
-//! libgit2 would make a pack, and to choose its objects it reads every tree of the last fetched
-//! tip: with a hundred folders that takes twenty milliseconds for one changed file. For a small
-//! step it is faster to copy the difference. Unusual cases (no earlier tip, a large step, an object
-//! that cannot be read) are left to libgit2, which also reports errors.
+//! libgit2 would build a pack, and to choose its objects it reads every tree of the last fetched
+//! tip: with a hundred directories that takes twenty milliseconds for one changed file. For a small
+//! update it is faster to copy the difference. Unusual cases (no earlier tip, a large update, an
+//! unreadable object) are left to libgit2, which also reports errors.
 
 use std::{collections::BTreeSet, path::Path};
 
 use git2::{ErrorClass, ErrorCode, ObjectType, Odb, OdbLookupFlags, Oid, Repository, Tree};
 
-/// Most objects that are copied one by one; for more, a pack is faster and leaves fewer files.
+/// Maximum number of objects copied one by one; above it, a pack is faster and leaves fewer files.
 const OBJECTS_MAX: usize = 1000;
 
 /// Mode of a submodule's entry: the commit of the submodule is not in this repository.
 const SUBMODULE: i32 = 0o160_000;
 
-/// Fetches the target of `full_name` from the repository at `path`. Returns `None` when the target
-/// is not a small step from a commit in `to`. An object is written after all objects that it points
-/// to, so `to` is complete at any moment.
+/// Fetches the target of `full_name` from the repository at `path`. Returns `None` if the target is
+/// not a small update from a commit in `to`. An object is written after all objects that it points
+/// to, so `to` is always consistent.
 pub(super) fn bring(path: &Path, to: &Repository, full_name: &str, bytes_max: u64) -> Option<Oid> {
     let from = Repository::open(path).ok()?;
     let tip = from.refname_to_id(full_name).ok()?;
@@ -96,10 +96,10 @@ impl<'r> Step<'r> {
     fn note(&mut self, id: Oid) -> Result<(), git2::Error> {
         let (bytes, _) = self.source.read_header(id)?;
         let left = self.bytes_left.checked_sub(bytes as u64);
-        self.bytes_left = left.ok_or_else(|| not_small("the step is large"))?;
+        self.bytes_left = left.ok_or_else(|| not_small("the update is too large"))?;
         self.objects.push(id);
         let small = self.objects.len() <= OBJECTS_MAX;
-        if small { Ok(()) } else { Err(not_small("many objects are new")) }
+        if small { Ok(()) } else { Err(not_small("too many new objects")) }
     }
 
     fn copy(&self, id: Oid) -> Result<(), git2::Error> {

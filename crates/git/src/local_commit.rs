@@ -1,5 +1,5 @@
-//! Commits that are made in the mirror first and pushed later, so that the cluster can check them,
-//! and run them while the remote is down.
+//! Commits that are created in the mirror first and pushed later, so that the cluster can validate
+//! them, and apply them while the remote is down.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,8 +32,8 @@ pub enum Delivery {
 }
 
 impl Mirror {
-    /// Stores the files of `parent` with these changes, as an unsigned commit that serves only to
-    /// name them. No ref points to it.
+    /// Stores the files of `parent` with these changes, as an unsigned commit that only identifies
+    /// them. No ref points to it.
     pub fn scratch(&self, parent: &CommitId, changes: &FileChanges) -> Result<CommitId> {
         if changes.is_empty() {
             return Ok(parent.clone());
@@ -74,8 +74,8 @@ impl Mirror {
         pack(&self.repository()?, Some(base), newest)
     }
 
-    /// Moves the followed branch forward to `newest`, provided that it is at `base` or between the
-    /// two. After an error, nothing was pushed.
+    /// Fast-forwards the tracked branch to `newest`, provided that it is at `base` or between the
+    /// two. On error, nothing was pushed.
     pub fn deliver(
         &self,
         base: &CommitId,
@@ -111,8 +111,8 @@ impl Mirror {
         }
     }
 
-    /// Creates a branch at a commit, where people can review and merge it. An existing branch is
-    /// left as it is.
+    /// Creates a branch at a commit for users to review and merge. An existing branch is left
+    /// unchanged.
     pub fn propose(&self, branch: &str, id: &CommitId, within: Duration) -> Result<()> {
         let step = |repo: &Repository, tip: Option<Oid>| match tip {
             Some(there) => Ok(BuildStep::Already(there)),
@@ -133,7 +133,7 @@ impl Reader {
     }
 
     /// Merges the changes that `ours` and `theirs` made to a file of `base`, line by line; `None`
-    /// on a conflict, and when one of the three lacks the file.
+    /// on a conflict, or if the file is missing from any of the three.
     pub fn merge_file(
         &self,
         path: &str,
@@ -184,7 +184,7 @@ fn tree_with(repo: &Repository, parent: Oid, changes: &FileChanges) -> Result<Oi
     Ok(index.write_tree_to(repo)?)
 }
 
-/// The file at a path of a commit, with its mode; `None` for a directory, and for nothing.
+/// The file at a path in a commit, with its mode; `None` for a directory or a missing path.
 fn entry(repo: &Repository, commit: &CommitId, path: &str) -> Result<Option<IndexEntry>> {
     let found = match find_commit(repo, commit)?.tree()?.get_path(Path::new(path)) {
         Ok(found) if found.kind() != Some(git2::ObjectType::Tree) => found,

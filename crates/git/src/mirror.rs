@@ -1,5 +1,5 @@
-//! The bare mirror: fetches the wanted reference, keeps its objects, and is cloned again when it is
-//! damaged.
+//! The bare mirror: fetches the tracked reference, stores its objects, and is cloned again if it is
+//! corrupt.
 
 use std::{
     fs,
@@ -15,7 +15,7 @@ use git2::{ErrorCode, Oid, Repository};
 use model::CommitId;
 
 use super::{
-    error::{Error, Result, is_ownership_error, speaks_of_damage},
+    error::{Error, Result, indicates_corruption, is_ownership_error},
     exchange::{Deadline, Exchange},
     heads,
     remote::{Reference, Remote, check_reference, without_password},
@@ -31,7 +31,7 @@ const FOLLOWED: &str = "mainstay.followed";
 /// The symbolic ref with that name in a mirror of an earlier release.
 const OWN: &str = "refs/mainstay/own";
 
-/// The file that marks a folder as a mirror of mainstay, which may be deleted and cloned again.
+/// The file that marks a directory as a mainstay mirror, which is safe to delete and clone again.
 const MARK: &str = "mainstay-mirror";
 
 /// A bare copy of a remote repository, on disk, without a work tree. Cheap to share between
@@ -40,13 +40,13 @@ const MARK: &str = "mainstay-mirror";
 pub struct Mirror {
     pub(super) dir: PathBuf,
     pub(super) remote: Remote,
-    /// Locked for reading by every use of the folder, and for writing while the folder is replaced
+    /// Read-locked by every use of the directory, and write-locked while the directory is replaced
     /// or packed.
     pub(super) swap: RwLock<()>,
-    /// Locked while branches and tags besides the followed one are fetched: of two fetches of the
-    /// same ref, one would fail at its lock file.
+    /// Held while branches and tags other than the tracked one are fetched: of two concurrent
+    /// fetches of the same ref, one would fail on its lock file.
     pub(super) branches: Mutex<()>,
-    /// Set when a reader found a damaged object: the next fetch clones the repository again.
+    /// Set when a reader finds a corrupt object: the next fetch clones the repository again.
     damaged: Arc<AtomicBool>,
     /// The key that signs the commits of this mirror.
     pub(super) key: Option<SigningKey>,
@@ -55,13 +55,13 @@ pub struct Mirror {
 /// The result of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetched {
-    /// The commit that the wanted reference points to.
+    /// The commit that the tracked reference points to.
     pub tip: CommitId,
     /// The commit of the last fetch; `None` the first time.
     pub previous: Option<CommitId>,
     /// The relation between the two commits.
     pub relation: Relation,
-    /// Whether the mirror was damaged and has been cloned again.
+    /// Whether the mirror was corrupt and has been cloned again.
     pub repaired: bool,
 }
 
@@ -83,8 +83,8 @@ pub enum Relation {
 impl Mirror {
     /// Opens the mirror in `dir`, or creates it. Does not use the network.
     ///
-    /// A damaged mirror is emptied, and the next fetch fills it. A folder with other content is
-    /// refused.
+    /// A corrupt mirror is emptied, and the next fetch fills it. A directory with other content is
+    /// rejected.
     pub fn open(dir: impl Into<PathBuf>, remote: Remote) -> Result<Self> {
         remote.check()?;
         let dir = dir.into();
@@ -120,8 +120,8 @@ impl Mirror {
         &self.remote
     }
 
-    /// The full name of the ref that the mirror follows. `None` for a commit, and until the remote
-    /// has reported its main branch.
+    /// The full name of the ref that the mirror tracks. `None` for a commit, and until the remote
+    /// has reported its default branch.
     pub fn followed(&self) -> Option<String> {
         match &self.remote.reference {
             Reference::Own => {
@@ -136,17 +136,17 @@ impl Mirror {
         }
     }
 
-    /// The tip of the last fetch, without asking the remote.
+    /// The tip of the last fetch, without contacting the remote.
     pub fn tip(&self) -> Result<Option<CommitId>> {
         let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
         Ok(target(&self.repository()?, TIP)?.map(commit_id))
     }
 
-    /// Fetches the wanted reference, also after a forced push, and reports how it moved.
+    /// Fetches the tracked reference, even after a force push, and reports how it moved.
     ///
-    /// Asks for the refs first, so that a fetch without changes costs one round trip. A damaged
-    /// mirror is cloned again beside the old one, which it then replaces. After an error the last
-    /// fetched commit stays.
+    /// Lists the refs first, so that a fetch without changes costs one round trip. A corrupt mirror
+    /// is cloned again next to the old one, which it then replaces. On error, the last fetched
+    /// commit is kept.
     pub fn fetch(&self, within: Duration) -> Result<Fetched> {
         let exchange = Exchange::new(&self.remote, Deadline::after(within))?;
         let fetched = if self.damaged.load(Ordering::SeqCst) {
@@ -166,9 +166,9 @@ impl Mirror {
         }
     }
 
-    /// Finds the commit that a person names: a full or abbreviated id, a branch or tag of the
-    /// remote, or steps back from one of them (`main~2`). Names are always looked up at the remote,
-    /// where they may have moved; an id only when the mirror does not know it.
+    /// Resolves a user-supplied revision: a full or abbreviated ID, a branch or tag of the remote,
+    /// or an ancestor of one of them (`main~2`). Names are always looked up on the remote, where
+    /// they may have moved; an ID only if it is not in the mirror.
     pub fn resolve(&self, revision: &str, within: Duration) -> Result<CommitId> {
         let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
         let repo = self.repository()?;
@@ -254,7 +254,7 @@ impl Mirror {
         let commit = object.peel_to_commit().map_err(|cause| match cause.code() {
             ErrorCode::Peel | ErrorCode::InvalidSpec | ErrorCode::Ambiguous => Error::Reference {
                 name: self.remote.reference.to_string(),
-                reason: "does not stand for a commit".into(),
+                reason: "does not point to a commit".into(),
             },
             _ => damage(cause),
         })?;
@@ -262,7 +262,7 @@ impl Mirror {
         Ok(commit.id())
     }
 
-    /// Clones into a folder beside the mirror, then replaces the mirror with it.
+    /// Clones into a directory next to the mirror, then replaces the mirror with it.
     fn clone_afresh(&self, exchange: &Exchange<'_>) -> Result<Fetched> {
         let _lock = self.swap.write().unwrap_or_else(PoisonError::into_inner);
         let previous = open_repository(&self.dir).ok().and_then(|old| target(&old, TIP).ok()?);
@@ -302,26 +302,25 @@ impl Reader {
         Self { repo, dir: dir.to_owned(), damaged: Arc::default() }
     }
 
-    /// Turns an error of reading into an [`Error`], and makes the next fetch repair a damaged
-    /// mirror.
-    pub(super) fn meaning(&self, cause: git2::Error) -> Error {
-        if speaks_of_damage(&cause) {
+    /// Converts a read error into an [`Error`], and makes the next fetch repair a corrupt mirror.
+    pub(super) fn explain_error(&self, cause: git2::Error) -> Error {
+        if indicates_corruption(&cause) {
             self.damaged.store(true, Ordering::SeqCst);
             return Error::Corrupt { path: self.dir.clone(), reason: cause.message().into() };
         }
         Error::Git(cause)
     }
 
-    /// Finds a commit by its id. A missing commit is [`Error::Unknown`], not damage.
+    /// Finds a commit by its ID. A missing commit is [`Error::Unknown`], not corruption.
     pub(super) fn find(&self, id: &CommitId) -> Result<git2::Commit<'_>> {
         find_commit(&self.repo, id).map_err(|error| match error {
-            Error::Git(cause) => self.meaning(cause),
+            Error::Git(cause) => self.explain_error(cause),
             other => other,
         })
     }
 }
 
-/// Stores the name of the followed branch, for a later start at which the remote cannot name it.
+/// Stores the name of the tracked branch, for a later start when the remote cannot report it.
 fn remember_branch(repo: &Repository, full_name: &str) -> Result<()> {
     let mut config = repo.config()?;
     if !config.get_string(FOLLOWED).is_ok_and(|known| known == full_name) {
@@ -330,7 +329,7 @@ fn remember_branch(repo: &Repository, full_name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Converts an id of libgit2.
+/// Converts a libgit2 ID.
 pub(super) fn commit_id(id: Oid) -> CommitId {
     CommitId::parse(&id.to_string()).expect("libgit2 prints full lower-case hexadecimal ids")
 }
@@ -350,7 +349,7 @@ pub(super) fn target(repo: &Repository, name: &str) -> Result<Option<Oid>> {
     match repo.refname_to_id(name) {
         Ok(id) => Ok(Some(id)),
         Err(cause) if cause.code() == ErrorCode::NotFound => Ok(None),
-        Err(cause) if speaks_of_damage(&cause) => {
+        Err(cause) if indicates_corruption(&cause) => {
             Err(Error::Corrupt { path: repo.path().into(), reason: cause.message().into() })
         }
         Err(cause) => Err(cause.into()),
@@ -379,8 +378,8 @@ fn bring(repo: &Repository, exchange: &Exchange<'_>, full_name: &str) -> Result<
     Ok(brought)
 }
 
-/// Sets a ref of the mirror to a commit. One thread at a time: two fetches at once would fail on
-/// the lock file of the ref.
+/// Sets a ref of the mirror to a commit. One thread at a time: two concurrent fetches would fail on
+/// the ref's lock file.
 pub(super) fn set_ref(repo: &Repository, name: &str, id: Oid) -> Result<()> {
     static REF_LOCK: Mutex<()> = Mutex::new(());
     let _lock = REF_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
@@ -433,12 +432,13 @@ fn bring_everything(repo: &Repository, exchange: &Exchange<'_>) -> Result<()> {
     })
 }
 
-/// Finds the commit that a person's revision means in the mirror. Branches and tags are looked up
-/// among the refs that the mirror keeps for the remote. Revisions that would make libgit2 search
-/// messages or reflogs (`:/text`, `@{1}`) are refused.
+/// Resolves a user-supplied revision in the mirror. Branches and tags are looked up among the
+/// mirror's remote-tracking refs. Revisions that would make libgit2 search messages or reflogs
+/// (`:/text`, `@{1}`) are rejected.
 fn known_revision(repo: &Repository, revision: &str) -> Result<Option<CommitId>> {
     if revision.is_empty() || revision.starts_with('-') || revision.contains([':', '{', '\0']) {
-        let reason = "name a commit by its id, a branch, a tag, or as main~2".to_owned();
+        let reason =
+            "specify a commit ID, a branch, a tag, or an expression such as main~2".to_owned();
         return Err(Error::Argument { what: format!("revision {revision:?}"), reason });
     }
     let end = revision.find(['~', '^']).unwrap_or(revision.len());
@@ -468,13 +468,13 @@ fn relation(repo: &Repository, previous: Option<Oid>, tip: Oid) -> Relation {
     }
 }
 
-/// Opens a folder with its own configuration only: settings in the user's `~/.gitconfig`
-/// (`insteadOf`, proxies) must not change the source of a cluster's commits.
+/// Opens a repository with only its own configuration: settings in the user's `~/.gitconfig`
+/// (`insteadOf`, proxies) must not change where a cluster's commits come from.
 pub(super) fn open_repository(dir: &Path) -> Result<Repository, git2::Error> {
     let repo = Repository::open_bare(dir)?;
     let mut config = git2::Config::new()?;
     config.add_file(&dir.join("config"), git2::ConfigLevel::Local, false)?;
-    // Redirects to other hosts could collect credentials; the relay refuses them as well.
+    // Redirects to other hosts could leak credentials; the relay rejects them as well.
     if config.get_bool("http.followRedirects").unwrap_or(true) {
         config.set_bool("http.followRedirects", false)?;
     }
@@ -485,7 +485,7 @@ pub(super) fn open_repository(dir: &Path) -> Result<Repository, git2::Error> {
 pub(super) fn init(dir: &Path) -> Result<()> {
     fs::create_dir_all(dir).map_err(|cause| Error::disk(dir, &cause))?;
     let mark = dir.join(MARK);
-    fs::write(&mark, "This folder is a cache: mainstay throws it away when it is damaged.\n")
+    fs::write(&mark, "This directory is a cache: mainstay deletes it if it is corrupt.\n")
         .map_err(|cause| Error::disk(&mark, &cause))?;
     let mut options = git2::RepositoryInitOptions::new();
     options.bare(true).external_template(false);
@@ -498,11 +498,14 @@ pub(super) fn init(dir: &Path) -> Result<()> {
 fn recreate(dir: &Path, cause: &git2::Error) -> Result<()> {
     let in_use = fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
     if in_use && !dir.join(MARK).exists() {
-        let reason = "it is neither empty nor a mirror of mainstay; give another folder".into();
+        let reason =
+            "it is not empty and is not a mainstay mirror; specify a different directory".into();
         return Err(Error::Disk { path: dir.into(), reason });
     }
     if is_ownership_error(cause) {
-        let reason = "it belongs to another user; give it to the user mainstay runs as".into();
+        let reason =
+            "it is owned by another user; change its owner to the user that mainstay runs as"
+                .into();
         return Err(Error::Disk { path: dir.into(), reason });
     }
     remove(dir)?;

@@ -1,4 +1,5 @@
-//! Notes on desired commits: `git log --show-notes=mainstay` shows the outcome of each commit.
+//! Notes on commits of the tracked branch: `git log --show-notes=mainstay` shows the outcome of
+//! each commit.
 
 use std::{collections::BTreeMap, path::Path, sync::PoisonError, time::Duration};
 
@@ -16,10 +17,10 @@ use super::{
 };
 
 impl Mirror {
-    /// Writes or replaces the notes of many commits with one push to a notes ref. Notes that other
-    /// people wrote in the meantime stay.
+    /// Writes or replaces the notes of many commits with one push to a notes ref. Notes that others
+    /// wrote in the meantime are kept.
     ///
-    /// A note whose text is the same already is not written again.
+    /// An unchanged note is not written again.
     pub fn write_notes(
         &self,
         reference: &str,
@@ -56,7 +57,8 @@ impl Mirror {
         self.fetch_reference(&repo, reference, Deadline::after(within)).map(drop)
     }
 
-    /// The note of a commit, as of the last fetch or write of the notes. Does not ask the remote.
+    /// The note of a commit, as of the last fetch or write of the notes. Does not contact the
+    /// remote.
     pub fn note(&self, reference: &str, on: &CommitId) -> Result<Option<String>> {
         let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
         let repo = self.repository()?;
@@ -68,9 +70,9 @@ impl Mirror {
     }
 }
 
-/// The paths at which Git may keep the note of a commit: flat, or in folders by the first digits.
-/// mainstay writes into one level of folders, so that a new note rewrites only a small tree, even
-/// with thousands of notes.
+/// The paths where Git may store the note of a commit: flat, or in directories named after the
+/// first digits. mainstay writes one directory level, so that a new note rewrites only a small
+/// tree, even with thousands of notes.
 fn note_paths(on: &CommitId) -> [String; 3] {
     let id = on.as_str();
     let flat = id.to_owned();

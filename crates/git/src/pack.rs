@@ -24,12 +24,12 @@ pub const LOOSE_OBJECTS_MAX: usize = 2_000;
 pub const PACKS_MAX: usize = 50;
 
 impl Mirror {
-    /// Packs the mirror when it has more than [`LOOSE_OBJECTS_MAX`] loose objects or [`PACKS_MAX`]
+    /// Packs the mirror if it has more than [`LOOSE_OBJECTS_MAX`] loose objects or [`PACKS_MAX`]
     /// packs. Returns whether it packed.
     ///
-    /// Objects that no ref reaches are removed, except the commits in `keep` and their objects: a
-    /// commit that still runs may be gone from its branch. Fetches and writes wait during the
-    /// packing, so it should run only from time to time.
+    /// Unreachable objects are removed, except the commits in `keep` and their objects: the applied
+    /// commit may no longer be on its branch. Packing blocks fetches and writes, so it should run
+    /// only occasionally.
     pub fn tidy(&self, keep: &[CommitId]) -> Result<bool> {
         self.tidy_above(LOOSE_OBJECTS_MAX, PACKS_MAX, keep)
     }
@@ -58,8 +58,8 @@ impl Mirror {
     }
 }
 
-/// Writes everything that the refs and the commits in `keep` reach. Returns the files of the new
-/// pack (none when there are no objects).
+/// Writes everything reachable from the refs and the commits in `keep`. Returns the files of the
+/// new pack (none if there are no objects).
 fn write_pack(repo: &Repository, dir: &Path, keep: &[CommitId]) -> Result<BTreeSet<PathBuf>> {
     let mut builder = repo.packbuilder()?;
     let mut walk = repo.revwalk()?;

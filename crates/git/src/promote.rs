@@ -14,7 +14,7 @@ use super::{
 };
 
 impl Mirror {
-    /// The name of the followed branch; an error when a tag or a commit is followed.
+    /// The name of the tracked branch; an error if a tag or a commit is tracked.
     pub fn desired_branch(&self) -> Result<String> {
         match &self.remote.reference {
             Reference::Branch(branch) => Ok(branch.clone()),
@@ -24,21 +24,21 @@ impl Mirror {
             }
             reference => {
                 let name = reference.to_string();
-                let reason = "stands still; a rollback needs a branch as desired reference".into();
+                let reason = "is not a branch; writing to Git requires a tracked branch".into();
                 Err(Error::Reference { name, reason })
             }
         }
     }
 
-    /// The error for a followed branch that does not exist.
+    /// The error for a tracked branch that does not exist.
     pub(super) fn missing_branch(&self) -> Error {
         let (url, reference) = (self.remote.url.clone(), self.remote.reference.to_string());
         Error::Missing { url, reference, there: String::new() }
     }
 
-    /// Brings a commit into the desired branch: moves the branch forward when the commit follows
-    /// the tip, otherwise pushes a merge. A commit that the branch contains already changes
-    /// nothing. Files that both sides changed are an [`Error::Conflict`].
+    /// Merges a commit into the tracked branch: fast-forwards if the commit descends from the tip,
+    /// otherwise pushes a merge commit. Does nothing if the branch already contains the commit.
+    /// Files that both sides changed are an [`Error::Conflict`].
     pub fn promote(
         &self,
         from: &CommitId,

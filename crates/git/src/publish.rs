@@ -19,11 +19,11 @@ use super::{
     remote::check_reference,
 };
 
-/// Most attempts of a push whose tip moves in the meantime. Only the leader writes, so even an old
+/// Maximum push attempts when the tip moves concurrently. Only the leader writes, so even an old
 /// and a new leader collide once or twice at most; at the limit the caller gets [`Error::Moved`].
 pub const PUSH_ATTEMPTS_MAX: u32 = 10;
 
-/// Hooks that can refuse a push, and that only `git receive-pack` runs.
+/// Hooks that can reject a push, and that only `git receive-pack` runs.
 const GUARDING_HOOKS: [&str; 3] = ["pre-receive", "update", "reference-transaction"];
 
 /// The result of a write.
@@ -37,20 +37,20 @@ pub struct Pushed {
 
 /// The result of building a commit on a tip.
 pub(super) enum BuildStep {
-    /// The tip, or a commit below it, has the wanted content already.
+    /// The tip or one of its ancestors already has the requested content.
     Already(Oid),
     /// A new commit whose first parent is the tip.
     Commit(Oid),
 }
 
-/// Whether a push may take commits from its ref.
+/// Whether a push is allowed to remove commits from its ref.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Force {
     No,
     Yes,
 }
 
-/// The remote's answer to one push.
+/// The remote's response to one push.
 enum Outcome {
     Done,
     Moved,
@@ -87,7 +87,7 @@ impl Mirror {
                 Outcome::Done if now.is_some_and(|now| holds(&repo, now, new)) => {
                     return Ok(Pushed { commit: commit_id(new), attempts });
                 }
-                // Refused although the tip did not move: the remote refuses the commit itself.
+                // Rejected although the tip did not move: the remote rejects the commit itself.
                 Outcome::Refused(reason) if now == tip => {
                     let (url, reference) = (exchange.shown(), reference.into());
                     return Err(Error::Rejected { url, reference, reason });
@@ -98,8 +98,9 @@ impl Mirror {
         Err(Error::Moved { reference: reference.into(), attempts: PUSH_ATTEMPTS_MAX })
     }
 
-    /// As [`Mirror::publish`], for a ref that others rarely write: one connection instead of three
-    /// when the ref is where this mirror saw it last. Hosts limit the rate of connections.
+    /// Like [`Mirror::publish`], for a ref that others rarely write: uses one connection instead of
+    /// three if the ref has not moved since this mirror last saw it. Git hosts rate-limit
+    /// connections.
     pub(super) fn publish_own(
         &self,
         reference: &str,
@@ -198,7 +199,7 @@ impl Mirror {
     }
 }
 
-/// Whether `commit` is the tip, or below it.
+/// Whether `commit` is the tip or one of its ancestors.
 pub(super) fn holds(repo: &Repository, tip: Oid, commit: Oid) -> bool {
     tip == commit || repo.graph_descendant_of(tip, commit).unwrap_or(false)
 }
@@ -239,7 +240,7 @@ fn push_remote(
     }
 }
 
-/// The server's status of a refused ref, and the output of its hooks.
+/// The server's status for a rejected ref, and the output of its hooks.
 fn refusal(exchange: &Exchange<'_>) -> Option<String> {
     let talk = exchange.talk();
     let (_, status) = talk.refused.first()?;
@@ -247,10 +248,10 @@ fn refusal(exchange: &Exchange<'_>) -> Option<String> {
     Some(if words.is_empty() { status.clone() } else { format!("{status}: {}", words.join("; ")) })
 }
 
-/// Writes into a repository on this machine.
+/// Writes into a local repository.
 ///
-/// libgit2's own local push overwrites any tip; this function changes the ref under Git's lock, and
-/// only when the tip is still the expected one.
+/// libgit2's own local push overwrites any tip; this function updates the ref under Git's lock, and
+/// only if the tip is still the expected one.
 fn push_local(
     repo: &Repository,
     path: &Path,
@@ -272,7 +273,7 @@ fn push_local(
     }
     let denies = remote.config().and_then(|c| c.get_bool("receive.denyNonFastForwards"));
     if force == Force::Yes && denies == Ok(true) && tip.is_some_and(|tip| !holds(repo, new, tip)) {
-        return Ok(Outcome::Refused("it has receive.denyNonFastForwards".into()));
+        return Ok(Outcome::Refused("receive.denyNonFastForwards is enabled".into()));
     }
     copy(repo, &remote, new)?;
     let expected = tip.unwrap_or(Oid::ZERO_SHA1);
@@ -287,20 +288,21 @@ fn push_local(
     }
 }
 
-/// The reason why a push by path is not allowed: it would bypass the guards of the repository.
+/// Why a push to a local path is not allowed: it would bypass the repository's protections.
 fn local_guard(remote: &Repository, reference: &str) -> Option<String> {
     let configured = remote.config().and_then(|config| config.get_path("core.hooksPath"));
     let hooks = remote.commondir().join(configured.unwrap_or_else(|_| "hooks".into()));
     let guards = |path: &Path| is_executable(path) && !embedded::is_ours(path);
     if let Some(hook) = GUARDING_HOOKS.iter().find(|hook| guards(&hooks.join(hook))) {
         return Some(format!(
-            "it has a {hook} hook, which a push by path does not run; give its address as ssh:// \
-             or http://"
+            "the repository has a {hook} hook, which a push to a local path does not run; use an ssh:// or \
+             http:// URL"
         ));
     }
     let head = remote.find_reference("HEAD").ok()?;
     let checked_out = head.symbolic_target().ok().flatten() == Some(reference);
-    let words = "the branch is checked out there; use a bare repository (git clone --bare)";
+    let words =
+        "the branch is checked out in that repository; use a bare repository (git clone --bare)";
     (checked_out && !remote.is_bare()).then(|| words.into())
 }
 
@@ -309,15 +311,15 @@ fn is_executable(path: &Path) -> bool {
     std::fs::metadata(path).is_ok_and(|m| m.is_file() && m.permissions().mode() & 0o111 != 0)
 }
 
-/// Copies the objects that the target repository lacks.
+/// Copies the objects that are missing from the target repository.
 fn copy(repo: &Repository, to: &Repository, id: Oid) -> Result<()> {
     let mut batch = Batch::new(to)?;
     gather(repo, &repo.odb()?, &mut batch, id)?;
     batch.write()
 }
 
-/// Collects the objects that the target repository lacks, children before their parents, so that
-/// the target is complete at any moment.
+/// Collects the objects that are missing from the target repository, children before their parents,
+/// so that the target is always consistent.
 fn gather(repo: &Repository, from: &Odb<'_>, batch: &mut Batch<'_>, id: Oid) -> Result<()> {
     if batch.has(id) {
         return Ok(());

@@ -1,6 +1,6 @@
-//! A push before it is accepted: packs its new objects, and puts them into the mirror.
+//! A push before it is accepted: packs its new objects, and adds them to the mirror.
 //!
-//! Git runs a `pre-receive` hook while the new objects are in quarantine: in a separate folder,
+//! Git runs a `pre-receive` hook while the new objects are in quarantine: in a separate directory,
 //! without a ref. The hook packs the new objects and sends them to the cluster.
 
 use std::{io::Write, path::Path, sync::PoisonError};
@@ -13,12 +13,12 @@ use super::{
     mirror::{Mirror, find_commit},
 };
 
-/// Most bytes of a push that is checked before it is accepted. A larger push is accepted, and its
-/// commits are checked afterwards like any other.
+/// Maximum size in bytes of a push that is validated before it is accepted. A larger push is
+/// accepted, and its commits are validated afterwards like any other.
 pub const PUSH_BYTES_MAX: usize = 64 << 20;
 
-/// Packs all objects that `new` reaches and `old` does not. `dir` is the repository that receives
-/// the push, `quarantine` the folder with the new objects.
+/// Packs all objects reachable from `new` but not from `old`. `dir` is the repository that receives
+/// the push, and `quarantine` is the directory with the new objects.
 pub fn pack_push(
     dir: &Path,
     quarantine: Option<&Path>,
@@ -30,14 +30,14 @@ pub fn pack_push(
     if let Some(path) = quarantine {
         let path = path.to_str().ok_or_else(|| Error::Argument {
             what: format!("quarantine {}", path.display()),
-            reason: "its name is not UTF-8".into(),
+            reason: "the path is not valid UTF-8".into(),
         })?;
         repo.odb()?.add_disk_alternate(path)?;
     }
     pack(&repo, old, new)
 }
 
-/// Packs all objects that `new` reaches and `old` does not.
+/// Packs all objects reachable from `new` but not from `old`.
 pub(super) fn pack(repo: &Repository, old: Option<&CommitId>, new: &CommitId) -> Result<Vec<u8>> {
     let mut walk = repo.revwalk()?;
     walk.push(find_commit(repo, new)?.id())?;
@@ -64,8 +64,8 @@ pub(super) fn pack(repo: &Repository, old: Option<&CommitId>, new: &CommitId) ->
 }
 
 impl Mirror {
-    /// Puts the objects of a push into the mirror. No ref points to them: when the push is refused,
-    /// the next packing removes them.
+    /// Adds the objects of a push to the mirror. No ref points to them, so if the push is rejected,
+    /// the next repack removes them.
     pub fn take_pack(&self, pack: &[u8]) -> Result<()> {
         let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
         let repo = self.repository()?;

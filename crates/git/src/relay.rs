@@ -1,11 +1,11 @@
-//! Carries the bytes between libgit2 and one server, and closes the connection at a deadline or a
-//! limit of bytes.
+//! Relays traffic between libgit2 and one server, and closes the connection at a deadline or a byte
+//! limit.
 //!
-//! libgit2 calls mainstay back only while a pack arrives: a server that accepts and stays silent,
-//! or sends its list of refs one byte a minute, would block the calling thread for ever. So libgit2
-//! connects to a loopback port of the relay, which closes both connections when the time is over.
-//! The relay connects to this server only, so a redirect to another host fails, and cannot collect
-//! credentials.
+//! libgit2 invokes callbacks only while it receives a pack: a server that accepts and never
+//! responds, or sends its list of refs one byte a minute, would block the calling thread forever.
+//! So libgit2 connects to a loopback port of the relay, which closes both connections at the
+//! deadline. The relay connects only to this server, so a redirect to another host fails and cannot
+//! leak credentials.
 
 use std::{
     io::{self, Read, Write},
@@ -17,10 +17,10 @@ use std::{
 
 use super::upstream::{Route, is_certificate_error};
 
-/// Bytes that are copied at once; one TCP window on a LAN.
+/// Copy buffer size in bytes; one TCP window on a LAN.
 const COPY_BYTES: usize = 64 << 10;
 
-/// Most connections of one exchange; libgit2 needs one, and a few more when a server closes the
+/// Maximum connections per exchange; libgit2 needs one, and a few more if a server closes the
 /// connection between requests.
 const CONNECTIONS_MAX: u32 = 64;
 
@@ -31,14 +31,14 @@ pub(super) enum CutReason {
     Finished,
     /// The deadline has passed.
     Deadline,
-    /// The answer exceeds its bound.
+    /// The response exceeds the size limit.
     Oversized,
 }
 
 /// The protocol of the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Speech {
-    /// HTTP requests that name the loopback port as their host.
+pub(super) enum ClientProtocol {
+    /// HTTP requests that have the loopback port as their host.
     Http,
     /// Any other protocol: the bytes are passed on unchanged.
     Tunnel,
@@ -50,7 +50,7 @@ pub(super) struct Target {
     /// How the server is reached.
     pub(super) route: Route,
     /// The protocol on the loopback side.
-    pub(super) speech: Speech,
+    pub(super) speech: ClientProtocol,
 }
 
 /// A loopback port that is open as long as this value exists.
@@ -102,12 +102,12 @@ impl Relay {
         self.shared.lock().cut
     }
 
-    /// The message of the error on the way to the server.
+    /// The error message of a failed connection to the server.
     pub(super) fn failure(&self) -> Option<String> {
         self.shared.lock().failure.clone()
     }
 
-    /// The reason why the server's TLS certificate was refused.
+    /// Why the server's TLS certificate was rejected.
     pub(super) fn certificate_error(&self) -> Option<String> {
         self.shared.lock().certificate_error.clone()
     }
@@ -129,7 +129,7 @@ impl RelayState {
         let mut state = self.lock();
         state.cut.get_or_insert(why);
         for stream in state.streams.drain(..) {
-            // A stream whose other side is gone already cannot be shut down again.
+            // Shutdown fails if the peer has already closed the stream.
             stream.shutdown(Shutdown::Both).ok();
         }
         self.over.notify_all();
@@ -152,7 +152,8 @@ impl RelayState {
         TcpStream::connect_timeout(&self.address, Duration::from_secs(1)).ok();
     }
 
-    /// Stores a stream so that a cut closes it too; false when the connections were closed before.
+    /// Registers a stream to be closed with the others; false if the connections are already
+    /// closed.
     fn adopt(&self, stream: &TcpStream) -> io::Result<bool> {
         let clone = stream.try_clone()?;
         let mut state = self.lock();
@@ -167,17 +168,17 @@ impl RelayState {
         self.lock().failure.get_or_insert(reason);
     }
 
-    /// Checks bytes from the server; false above the limit of bytes.
+    /// Checks bytes from the server; false above the byte limit.
     ///
-    /// Redirects are refused: libgit2 1.9 crashes on some `Location` headers (without a scheme).
+    /// Redirects are rejected: libgit2 1.9 crashes on some `Location` headers (without a scheme).
     fn allow(&self, bytes: &[u8]) -> bool {
         let redirects = bytes.starts_with(b"HTTP/1.") && bytes.get(9) == Some(&b'3');
-        if redirects && self.target.speech == Speech::Http {
+        if redirects && self.target.speech == ClientProtocol::Http {
             let text = String::from_utf8_lossy(bytes);
             let mut headers = text.lines().filter_map(|line| line.split_once(": "));
             let redirect = headers.find(|(name, _)| name.eq_ignore_ascii_case("location"));
             self.fail(
-                elsewhere(redirect.map_or("another place", |(_, address)| address)).to_string(),
+                elsewhere(redirect.map_or("another location", |(_, address)| address)).to_string(),
             );
             self.cut(CutReason::Finished);
         }
@@ -244,16 +245,16 @@ fn serve(client: &TcpStream, shared: &Arc<RelayState>) -> io::Result<()> {
 
 fn elsewhere(address: &str) -> io::Error {
     io::Error::other(format!(
-        "it redirects to {address:?}, which is not followed; configure the address it redirects to"
+        "the server redirects to {address:?}, and redirects are not followed; configure the target URL instead"
     ))
 }
 
-/// Puts the server's name into the `Host` header of an HTTP request, in place of the relay's port.
-/// libgit2 sends the head of a request separately and at once, so it is at the beginning of a read.
-/// A proxy that forwards the request also gets the whole URL and its credentials.
+/// Replaces the relay's port with the server's name in the `Host` header of an HTTP request.
+/// libgit2 sends the request head separately and in one piece, so it is at the start of a read. A
+/// forwarding proxy also gets the absolute URL and its credentials.
 fn name_server(bytes: &mut Vec<u8>, shared: &RelayState) {
     let head = bytes.starts_with(b"GET ") || bytes.starts_with(b"POST ");
-    if shared.target.speech != Speech::Http || !head {
+    if shared.target.speech != ClientProtocol::Http || !head {
         return;
     }
     let ours = format!("\r\nHost: {}\r\n", shared.address);

@@ -1,4 +1,4 @@
-//! The address of a repository and its credentials; hostile addresses and names are refused here.
+//! The URL of a repository and its credentials; malicious URLs and names are rejected here.
 
 use std::{
     path::{Path, PathBuf},
@@ -10,15 +10,15 @@ use pki::{ProxySettings, TrustAnchors};
 
 use super::error::{Error, Result};
 
-/// Most bytes that one exchange may receive, unless [`Remote::received_bytes_max`] is set. 2 GiB is
-/// far more than any repository of manifests has, and too little to fill a server's disk; more is
-/// [`Error::Oversized`].
+/// Maximum bytes that one exchange may receive, unless [`Remote::received_bytes_max`] is set. 2 GiB
+/// is far larger than any manifest repository, and too small to fill a server's disk; exceeding it
+/// is [`Error::Oversized`].
 pub const RECEIVED_BYTES_MAX: u64 = 2 << 30;
 
-/// Longest address in bytes, so that a condition can show it.
+/// Maximum URL length in bytes, so that a condition can show it.
 const URL_BYTES_MAX: usize = 2048;
 
-/// Longest reference name in bytes: the limit of file systems for one name.
+/// Maximum reference name length in bytes: the file system limit for one name.
 const REFERENCE_BYTES_MAX: usize = 255;
 
 /// A repository that mainstay reads from and writes to.
@@ -30,9 +30,9 @@ pub struct Remote {
     pub reference: Reference,
     /// The credentials.
     pub auth: Auth,
-    /// Most bytes that one exchange may receive; [`RECEIVED_BYTES_MAX`] by default.
+    /// Maximum bytes that one exchange may receive; [`RECEIVED_BYTES_MAX`] by default.
     pub received_bytes_max: u64,
-    /// The certificates by which an `https://` server is trusted; the machine's by default.
+    /// The trusted CA certificates for an `https://` server; the host's by default.
     pub anchors: TrustAnchors,
     /// The HTTP proxies; those of the environment by default.
     pub proxies: Arc<ProxySettings>,
@@ -47,7 +47,7 @@ pub enum Reference {
     Tag(String),
     /// One commit, which never changes.
     Commit(CommitId),
-    /// The main branch of the remote: the one that its `HEAD` names.
+    /// The default branch of the remote: the one that its `HEAD` points to.
     Own,
 }
 
@@ -68,7 +68,7 @@ pub enum Auth {
     Rotating {
         /// The user name.
         user: String,
-        /// Asked for each connection.
+        /// Queried for each connection.
         password: Arc<dyn PasswordSource>,
     },
     /// An SSH key, and the hosts to which it may connect.
@@ -77,7 +77,7 @@ pub enum Auth {
         private_key: PrivateKey,
         /// The passphrase of the key.
         passphrase: Option<String>,
-        /// Text of a `known_hosts` file (`ssh-keyscan HOST`). Other hosts are refused.
+        /// Contents of a `known_hosts` file (`ssh-keyscan HOST`). Other hosts are rejected.
         known_hosts: String,
     },
 }
@@ -91,12 +91,12 @@ pub trait PasswordSource: Send + Sync {
     fn refused(&self) {}
 }
 
-/// The place of a private key for SSH. `Debug` never shows the key.
+/// The source of an SSH private key. `Debug` never shows the key.
 #[derive(Clone)]
 pub enum PrivateKey {
     /// A file.
     File(PathBuf),
-    /// The text itself, which is written to no disk.
+    /// The key text, which is never written to disk.
     Text(String),
 }
 
@@ -126,7 +126,7 @@ impl std::fmt::Display for Reference {
             Reference::Branch(name) => write!(f, "branch {name}"),
             Reference::Tag(name) => write!(f, "tag {name}"),
             Reference::Commit(id) => write!(f, "commit {id}"),
-            Reference::Own => f.write_str("the branch that HEAD names"),
+            Reference::Own => f.write_str("the default branch"),
         }
     }
 }
@@ -144,7 +144,7 @@ impl Reference {
 }
 
 impl Remote {
-    /// A remote with the default limit of bytes, checked.
+    /// Creates and validates a remote with the default byte limit.
     pub fn new(url: impl Into<String>, reference: Reference, auth: Auth) -> Result<Self> {
         let remote = Self {
             url: url.into(),
@@ -158,7 +158,7 @@ impl Remote {
         Ok(remote)
     }
 
-    /// Refuses hostile or unusable addresses and reference names, before any connection.
+    /// Rejects malicious or unusable URLs and reference names before connecting.
     pub fn check(&self) -> Result<()> {
         RemoteLocation::parse(&self.url)?;
         match self.reference.full_name() {
@@ -167,8 +167,8 @@ impl Remote {
         }
     }
 
-    /// The folder of a local repository (`file://` or a path), for [`super::watch`]. `None` for
-    /// other addresses.
+    /// The directory of a local repository (`file://` or a path), for [`super::watch`]. `None` for
+    /// other URLs.
     pub fn local_path(&self) -> Option<PathBuf> {
         match RemoteLocation::parse(&self.url) {
             Ok(RemoteLocation::Local(path)) => Some(path),
@@ -177,10 +177,10 @@ impl Remote {
     }
 }
 
-/// The parts of an address.
+/// The parts of a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RemoteLocation {
-    /// A folder of this machine.
+    /// A local directory.
     Local(PathBuf),
     /// A server.
     Server { scheme: Scheme, user: Option<String>, host: String, port: u16, path: String },
@@ -206,7 +206,7 @@ impl Scheme {
 }
 
 impl RemoteLocation {
-    /// Parses an address; only the four schemes and absolute paths are allowed.
+    /// Parses a URL; only the four schemes and absolute paths are allowed.
     pub(super) fn parse(url: &str) -> Result<Self> {
         let refuse = |reason: &str| {
             let url = url.chars().take(200).collect::<String>();
@@ -216,15 +216,15 @@ impl RemoteLocation {
             return refuse("is longer than 2048 bytes");
         }
         if url.chars().any(|c| c.is_control() || c.is_whitespace()) {
-            return refuse("holds a space or control character; write it percent-encoded");
+            return refuse("contains whitespace or a control character; percent-encode it");
         }
         if url.starts_with('/') {
             return Ok(RemoteLocation::Local(PathBuf::from(url)));
         }
         let Some((scheme, rest)) = url.split_once("://") else {
             return refuse(
-                "is not file://, http://, https:// or ssh://, nor an absolute path; write \
-                 git@host:path as ssh://git@host/path",
+                "must be a file://, http://, https:// or ssh:// URL, or an absolute path; write git@host:path as \
+                 ssh://git@host/path",
             );
         };
         let scheme = match scheme {
@@ -241,37 +241,37 @@ impl RemoteLocation {
 fn local(rest: &str) -> std::result::Result<RemoteLocation, &'static str> {
     let path = rest.strip_prefix("localhost").unwrap_or(rest);
     if !path.starts_with('/') {
-        return Err("a file:// address needs an absolute path, as in file:///srv/repo.git");
+        return Err("a file:// URL requires an absolute path, such as file:///srv/repo.git");
     }
-    let decoded = percent_decoded(path).ok_or("its percent-encoding does not give UTF-8 text")?;
+    let decoded = percent_decoded(path).ok_or("is not valid UTF-8 after percent-decoding")?;
     if decoded.contains('\0') {
-        return Err("holds a NUL byte");
+        return Err("contains a NUL byte");
     }
     Ok(RemoteLocation::Local(PathBuf::from(decoded)))
 }
 
 fn server(scheme: Scheme, rest: &str) -> std::result::Result<RemoteLocation, &'static str> {
-    let (authority, path) = rest.split_once('/').ok_or("names no path after the host")?;
+    let (authority, path) = rest.split_once('/').ok_or("has no path after the host")?;
     let (user, host_port) = match authority.rsplit_once('@') {
         Some((user, host)) => (Some(user), host),
         None => (None, authority),
     };
     if user.is_some_and(|user| user.contains(':')) {
         return Err(
-            "holds a password; give it by the authentication settings, addresses are shown",
+            "contains a password; put it in the authentication settings instead, because URLs are displayed",
         );
     }
     if user.is_some_and(|user| user.is_empty() || user.starts_with('-')) {
-        return Err("its user name is empty or begins with '-'");
+        return Err("the user name is empty or starts with '-'");
     }
     let (host, port) = host_and_port(host_port)?;
     let plain =
         |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':' | '[' | ']');
     if host.is_empty() || host.starts_with('-') || !host.chars().all(plain) {
-        return Err("its host name is empty, begins with '-' or holds odd characters");
+        return Err("the host name is empty, starts with '-' or contains invalid characters");
     }
     if path.is_empty() || path.starts_with('-') {
-        return Err("its path is empty or begins with '-'");
+        return Err("the path is empty or starts with '-'");
     }
     let default = match scheme {
         Scheme::Http => 80,
@@ -289,7 +289,7 @@ fn host_and_port(text: &str) -> std::result::Result<(&str, Option<u16>), &'stati
         None => Ok((text, None)),
         Some(at) => {
             let (host, port) = text.split_at(bracket + at);
-            let port = port[1..].parse().map_err(|_| "its port is not a number below 65536")?;
+            let port = port[1..].parse().map_err(|_| "the port must be a number below 65536")?;
             Ok((host, Some(port)))
         }
     }
@@ -311,7 +311,7 @@ fn percent_decoded(text: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// The address without its password, for messages.
+/// The URL without its password, for messages.
 pub(super) fn without_password(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else { return url.into() };
     let end = rest.find('/').unwrap_or(rest.len());
@@ -324,7 +324,7 @@ pub(super) fn without_password(url: &str) -> String {
     }
 }
 
-/// Refuses ref names that Git would refuse (git-check-ref-format), or that look like an option.
+/// Rejects ref names that Git would reject (git-check-ref-format), or that look like an option.
 pub(super) fn check_reference(full_name: &str) -> Result<()> {
     let refuse = |reason: &str| {
         let name = full_name.chars().take(200).collect();
@@ -338,8 +338,8 @@ pub(super) fn check_reference(full_name: &str) -> Result<()> {
         .find_map(|prefix| full_name.strip_prefix(prefix));
     match short {
         None => refuse("is not a branch, a tag or a note"),
-        Some(short) if short.starts_with('-') => refuse("begins with '-'"),
-        Some("HEAD") => refuse("is a word of Git's own; name the branch"),
+        Some(short) if short.starts_with('-') => refuse("starts with '-'"),
+        Some("HEAD") => refuse("is reserved by Git; specify the branch name"),
         Some(_) if !git2::Reference::is_valid_name(full_name) => {
             refuse("is not a valid name (see git help check-ref-format)")
         }
@@ -352,11 +352,11 @@ pub(super) fn ssh_user(user: Option<&str>) -> &str {
     user.unwrap_or("git")
 }
 
-/// The reason why a path cannot be opened as a folder; `None` when it can.
-pub(super) fn folder_reason(path: &Path) -> Option<String> {
+/// Why a path cannot be opened as a directory; `None` if it can.
+pub(super) fn directory_error(path: &Path) -> Option<String> {
     match std::fs::metadata(path) {
         Ok(found) if found.is_dir() => None,
-        Ok(_) => Some("it is not a folder".into()),
+        Ok(_) => Some("it is not a directory".into()),
         Err(cause) => Some(cause.to_string()),
     }
 }

@@ -1,5 +1,5 @@
-//! Bounds the history of the status branch: the branch begins again with what it shows, and its
-//! commits stay on a second branch until the next time.
+//! Limits the history of the status branch: the branch restarts from its current files, and its
+//! commits are kept on a second branch until the next truncation.
 
 use std::{sync::PoisonError, time::Duration};
 
@@ -14,11 +14,11 @@ use super::{
 };
 
 impl Mirror {
-    /// When `branch` has more than `commits_max` commits, moves them to the branch `earlier`, and
+    /// If `branch` has more than `commits_max` commits, moves them to the branch `earlier`, and
     /// leaves one commit with the same files and trailers. Returns whether it did.
     ///
-    /// Each push replaces only the tip that was seen, so no commit of another writer is lost. A
-    /// remote that refuses forced pushes keeps the whole history.
+    /// Each push replaces only the tip that was seen, so no other writer's commit is lost. A remote
+    /// that rejects force pushes keeps the whole history.
     pub fn shorten(
         &self,
         branch: &str,
@@ -39,8 +39,8 @@ impl Mirror {
         let last = repo.find_commit(tip)?;
         let message = Message::from_text(&String::from_utf8_lossy(last.message_bytes()))?;
         let message = Message {
-            subject: "Begin again with the same files".into(),
-            body: format!("The commits up to {tip} are on {earlier}."),
+            subject: "Truncate history".into(),
+            body: format!("Commits up to {tip} were moved to {earlier}."),
             ..message
         }
         .skipping_ci();
@@ -52,7 +52,7 @@ impl Mirror {
     }
 }
 
-/// Whether the line of first parents has more than `commits_max` commits.
+/// Whether the first-parent history has more than `commits_max` commits.
 fn is_longer(repo: &Repository, tip: Oid, commits_max: usize) -> Result<bool> {
     let mut next = tip;
     for _ in 0..commits_max {

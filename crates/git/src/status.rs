@@ -16,8 +16,8 @@ use super::{
     verify::SigningKey,
 };
 
-/// Most commits that are searched for a trailer. The status writer writes in order and looks for
-/// its newest commit, so this commit is the tip unless people committed on top by hand.
+/// Maximum number of commits searched for a trailer. The status writer writes in order and looks
+/// for its latest commit, which is the tip unless users committed on top manually.
 const TRAILER_COMMITS_MAX: usize = 256;
 
 /// A commit for the status branch.
@@ -25,24 +25,24 @@ const TRAILER_COMMITS_MAX: usize = 256;
 pub struct StatusCommit {
     /// Whether `changes` is the whole tree; otherwise it changes the tree of the tip.
     pub whole: bool,
-    /// New content by path; `None` removes the path. Folders are created and removed as needed.
+    /// New content by path; `None` removes the path. Directories are created and removed as needed.
     pub changes: BTreeMap<String, Option<Vec<u8>>>,
-    /// Whether `changes` builds on what this mirror pushed or saw before. When the branch has lost
-    /// that, nothing is written, and the result is [`Error::Lost`].
+    /// Whether `changes` builds on the commit that this mirror last pushed or saw. If the branch
+    /// has lost that commit, nothing is written, and the result is [`Error::Lost`].
     pub continues: bool,
     /// The message of the commit.
     pub message: Message,
-    /// The trailers that identify this commit (`Cluster`, `Index`): when a commit of the branch has
-    /// all of them with the same values, nothing is written. So a retry after a lost answer, or by
-    /// a new leader, writes only once. Without such trailers the commit is always written.
+    /// The trailers that identify this commit (`Cluster`, `Index`): if a commit on the branch has
+    /// all of them with the same values, nothing is written. This makes a retry idempotent after a
+    /// lost response or a leader change. Without such trailers the commit is always written.
     pub identity: Vec<String>,
 }
 
 impl Mirror {
-    /// Pushes a commit to a status branch, on top of its tip; the first commit has no parent. When
-    /// the tree would not change, no commit is made.
+    /// Pushes a commit to a status branch, on top of its tip; the first commit has no parent. If
+    /// the tree would not change, no commit is created.
     ///
-    /// Refuses the desired branch.
+    /// Rejects the tracked branch.
     pub fn write_status(
         &self,
         branch: &str,
@@ -74,11 +74,12 @@ impl Mirror {
         })
     }
 
-    /// The full name of a branch for the status; an error for the desired branch.
+    /// The full name of a status branch; an error for the tracked branch.
     pub(super) fn own_branch(&self, branch: &str) -> Result<String> {
         let reference = format!("refs/heads/{branch}");
         if self.followed().is_some_and(|name| name == reference) {
-            let reason = "is the desired branch; status goes to a branch of its own".into();
+            let reason =
+                "is the tracked branch; status must be written to a separate branch".into();
             return Err(Error::Reference { name: branch.into(), reason });
         }
         Ok(reference)
@@ -107,7 +108,7 @@ impl Mirror {
         Ok(tip.map(super::mirror::commit_id))
     }
 
-    /// The tip of a branch as of the last fetch or push, without asking the remote.
+    /// The tip of a branch as of the last fetch or push, without contacting the remote.
     pub fn known_tip(&self, branch: &str) -> Result<Option<CommitId>> {
         let _shared = self.swap.read().unwrap_or_else(std::sync::PoisonError::into_inner);
         let known = target(&self.repository()?, &tracking(&format!("refs/heads/{branch}")))?;
@@ -128,7 +129,7 @@ fn has_tree(repo: &Repository, tip: Oid, tree: Oid) -> bool {
     repo.find_commit(tip).is_ok_and(|commit| commit.tree_id() == tree)
 }
 
-/// Finds the commit of the branch that has the trailers of the identity already.
+/// Finds an existing commit on the branch with the identity trailers.
 fn already(repo: &Repository, tip: Option<Oid>, status: &StatusCommit) -> Result<Option<Oid>> {
     let mut identity = Vec::new();
     for key in &status.identity {
@@ -149,7 +150,7 @@ fn already(repo: &Repository, tip: Option<Oid>, status: &StatusCommit) -> Result
     found.map(|id| Ok(find_commit(repo, &id)?.id())).transpose()
 }
 
-/// The first result of `inspect` on the line of first parents.
+/// The first result of `inspect` along the first-parent history.
 fn find_upwards<T>(
     repo: &Repository,
     tip: Option<Oid>,
@@ -221,18 +222,18 @@ pub(super) fn updated(batch: &mut Batch<'_>, tip: Option<Oid>, changes: &Changes
     }
 }
 
-/// The entries of a folder, by name: the mode and the id.
+/// The entries of a directory, by name: the mode and the ID.
 type Entries = BTreeMap<Vec<u8>, (i32, Oid)>;
 
-/// The old id of a subfolder, and the changes in it.
+/// The old ID of a subdirectory, and the changes in it.
 type Below<'a> = (Option<Oid>, Vec<(&'a str, Option<Oid>)>);
 
-/// The mode of a file and of a folder, in a tree.
+/// The tree entry modes of a file and a directory.
 const FILE: i32 = 0o100_644;
 const FOLDER: i32 = 0o040_000;
 
-/// Applies the changes to one folder; `None` when the folder is empty afterwards. Folders without
-/// changes keep their id.
+/// Applies the changes to one directory; `None` if it ends up empty. Unchanged directories keep
+/// their ID.
 fn folder(
     batch: &mut Batch<'_>,
     base: Option<Oid>,
@@ -271,8 +272,8 @@ fn entries(repo: &Repository, tree: Oid) -> Result<Entries> {
     Ok(tree.iter().map(|e| (e.name_bytes().to_vec(), (e.filemode_raw(), e.id()))).collect())
 }
 
-/// A folder in Git's format: sorted by name, where the name of a folder counts as if it ended with
-/// a slash.
+/// Encodes a directory in Git's format: sorted by name, with directory names compared as if they
+/// ended in a slash.
 fn tree(entries: Entries) -> Vec<u8> {
     let mut sorted: Vec<(Vec<u8>, i32, Oid)> =
         entries.into_iter().map(|(name, (mode, id))| (name, mode, id)).collect();

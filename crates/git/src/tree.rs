@@ -10,25 +10,25 @@ use super::{
     mirror::Reader,
 };
 
-/// Most entries (files and folders) that are read in one commit. Ten times the largest known
-/// repository of manifests; a commit with more entries gets a problem, and its listing ends.
+/// Maximum number of entries (files and directories) read in one commit: ten times the largest
+/// known manifest repository. A commit with more entries gets a problem, and its listing stops.
 pub const COMMIT_ENTRIES_MAX: usize = 1_000_000;
 
-/// Most bytes of one wanted file. Twice the size of an object that Kubernetes accepts (1.5 MiB in
-/// etcd), as YAML.
+/// Maximum size of one wanted file in bytes. Twice the size of an object that Kubernetes accepts
+/// (1.5 MiB in etcd), as YAML.
 pub const FILE_BYTES_MAX: u64 = 3 << 20;
 
-/// Most bytes of all wanted files of a commit together, so that a server can hold them: 10,000
-/// objects of 1.5 KB are 15 MB.
+/// Maximum total size in bytes of the wanted files of a commit, so that they fit in a server's
+/// memory: 10,000 objects of 1.5 KB are 15 MB.
 pub const COMMIT_BYTES_MAX: u64 = 256 << 20;
 
-/// Deepest folder that is read.
+/// Maximum directory depth.
 pub const TREE_DEPTH_MAX: usize = 64;
 
-/// Longest path in bytes, as Linux' `PATH_MAX`.
+/// Maximum path length in bytes, like `PATH_MAX` on Linux.
 pub const PATH_BYTES_MAX: usize = 4096;
 
-/// Most problems that are reported for one commit; the last one says that there are more.
+/// Maximum number of problems reported for one commit; the last one indicates that there are more.
 pub const COMMIT_PROBLEMS_MAX: usize = 1000;
 
 const SYMLINK: i32 = 0o120_000;
@@ -66,8 +66,8 @@ pub struct File {
 pub struct Files {
     /// Sorted by path, each path once.
     pub files: Vec<File>,
-    /// Unusable paths among the wanted ones: links, submodules, odd names, files over the bounds;
-    /// sorted by path. Other paths are never a problem.
+    /// Unusable paths among the wanted ones: symlinks, submodules, invalid names, files over the
+    /// limits; sorted by path. Other paths are never a problem.
     pub problems: Vec<Problem>,
 }
 
@@ -76,8 +76,8 @@ pub struct Files {
 pub enum At {
     /// A file.
     File(BlobId),
-    /// A folder.
-    Folder,
+    /// A directory.
+    SourceDirectory,
     /// A symbolic link, which is not followed.
     Link,
     /// A submodule, which is not followed.
@@ -113,7 +113,7 @@ impl Default for Limits {
 impl Reader {
     /// Lists the files of `commit` under `root` (empty: all files) whose path `wanted` accepts.
     ///
-    /// A missing `root` is a problem, so that a typing error does not look like an empty commit.
+    /// A missing `root` is a problem, so that a typo does not look like an empty commit.
     pub fn files(
         &self,
         commit: &CommitId,
@@ -126,8 +126,7 @@ impl Reader {
             Some(tree) => walk.folder(tree, &root_prefix(root), 0)?,
             None => {
                 let message = format!(
-                    "the folder {root:?} is not in commit {}; create it or \
-                     change the configured path",
+                    "directory {root:?} does not exist in commit {}; create it or change the configured path",
                     commit.short()
                 );
                 walk.problem("", message);
@@ -136,16 +135,18 @@ impl Reader {
         Ok(walk.finish())
     }
 
-    /// The bytes of a file. A file above [`COMMIT_BYTES_MAX`] is refused before it is read; the
+    /// The bytes of a file. A file above [`COMMIT_BYTES_MAX`] is rejected before it is read; the
     /// files of a listing are much smaller.
     pub fn read(&self, blob: BlobId) -> Result<Vec<u8>> {
         let header = self.repo.odb().and_then(|odb| odb.read_header(blob.0));
-        let (bytes, _) = header.map_err(|cause| self.meaning(cause))?;
+        let (bytes, _) = header.map_err(|cause| self.explain_error(cause))?;
         if bytes as u64 > COMMIT_BYTES_MAX {
-            let reason = format!("has {bytes} bytes, more than {COMMIT_BYTES_MAX}; split it");
+            let reason = format!(
+                "is {bytes} bytes, which exceeds the limit of {COMMIT_BYTES_MAX}; split it"
+            );
             return Err(Error::Argument { what: format!("file {blob}"), reason });
         }
-        let found = self.repo.find_blob(blob.0).map_err(|cause| self.meaning(cause))?;
+        let found = self.repo.find_blob(blob.0).map_err(|cause| self.explain_error(cause))?;
         Ok(found.content().to_vec())
     }
 
@@ -153,24 +154,24 @@ impl Reader {
     pub fn read_path(&self, commit: &CommitId, path: &str) -> Result<Option<Vec<u8>>> {
         let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
         let Some(tree) = self.tree_at(commit, folder)? else { return Ok(None) };
-        let tree = self.repo.find_tree(tree).map_err(|cause| self.meaning(cause))?;
+        let tree = self.repo.find_tree(tree).map_err(|cause| self.explain_error(cause))?;
         match tree.get_name(name) {
             Some(entry) if kind(&entry) == Kind::File => self.read(BlobId(entry.id())).map(Some),
             _ => Ok(None),
         }
     }
 
-    /// The content of a path of a commit; the empty path means the top folder.
+    /// The content of a path in a commit; the empty path is the root directory.
     pub fn at(&self, commit: &CommitId, path: &str) -> Result<At> {
         let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
         let Some(tree) = self.tree_at(commit, folder)? else { return Ok(At::Nothing) };
         if path.is_empty() {
-            return Ok(At::Folder);
+            return Ok(At::SourceDirectory);
         }
-        let tree = self.repo.find_tree(tree).map_err(|cause| self.meaning(cause))?;
+        let tree = self.repo.find_tree(tree).map_err(|cause| self.explain_error(cause))?;
         Ok(tree.get_name(name).map_or(At::Nothing, |entry| match kind(&entry) {
             Kind::File => At::File(BlobId(entry.id())),
-            Kind::Folder => At::Folder,
+            Kind::SourceDirectory => At::SourceDirectory,
             Kind::Symlink => At::Link,
             Kind::Submodule => At::Submodule,
         }))
@@ -179,16 +180,16 @@ impl Reader {
     /// The size of a file in bytes, without reading the file.
     pub fn bytes(&self, blob: BlobId) -> Result<u64> {
         let header = self.repo.odb().and_then(|odb| odb.read_header(blob.0));
-        header.map(|(bytes, _)| bytes as u64).map_err(|cause| self.meaning(cause))
+        header.map(|(bytes, _)| bytes as u64).map_err(|cause| self.explain_error(cause))
     }
 
-    /// The tree of `root` in a commit; `None` when there is no such folder.
+    /// The tree of `root` in a commit; `None` if the directory does not exist.
     pub(super) fn tree_at(&self, commit: &CommitId, root: &str) -> Result<Option<Oid>> {
         let mut id = self.find(commit)?.tree_id();
         for part in root.split('/').filter(|part| !part.is_empty()) {
-            let tree = self.repo.find_tree(id).map_err(|cause| self.meaning(cause))?;
+            let tree = self.repo.find_tree(id).map_err(|cause| self.explain_error(cause))?;
             match tree.get_name(part) {
-                Some(entry) if kind(&entry) == Kind::Folder => id = entry.id(),
+                Some(entry) if kind(&entry) == Kind::SourceDirectory => id = entry.id(),
                 _ => return Ok(None),
             }
         }
@@ -206,7 +207,7 @@ pub(super) fn root_prefix(root: &str) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     File,
-    Folder,
+    SourceDirectory,
     Symlink,
     Submodule,
 }
@@ -214,7 +215,7 @@ pub(super) enum Kind {
 /// The type of an entry.
 pub(super) fn kind(entry: &TreeEntry<'_>) -> Kind {
     match entry.filemode_raw() & TYPE_MASK {
-        FOLDER => Kind::Folder,
+        FOLDER => Kind::SourceDirectory,
         SYMLINK => Kind::Symlink,
         SUBMODULE => Kind::Submodule,
         _ => Kind::File,
@@ -247,11 +248,14 @@ impl<'a> Walk<'a> {
     pub(super) fn folder(&mut self, id: Oid, prefix: &str, depth: usize) -> Result<()> {
         if depth > self.limits.depth {
             let deepest = self.limits.depth;
-            self.problem(prefix, format!("is deeper than {deepest} folders; move it up"));
+            self.problem(
+                prefix,
+                format!("is nested more than {deepest} directories deep; move it up"),
+            );
             return Ok(());
         }
         let reader = self.reader;
-        let tree = reader.repo.find_tree(id).map_err(|cause| reader.meaning(cause))?;
+        let tree = reader.repo.find_tree(id).map_err(|cause| reader.explain_error(cause))?;
         for entry in &tree {
             if self.full {
                 return Ok(());
@@ -270,7 +274,7 @@ impl<'a> Walk<'a> {
     ) -> Result<()> {
         let Some((path, kind)) = self.usable(entry, prefix) else { return Ok(()) };
         match kind {
-            Kind::Folder => self.folder(entry.id(), &format!("{path}/"), depth + 1),
+            Kind::SourceDirectory => self.folder(entry.id(), &format!("{path}/"), depth + 1),
             _ => self.file(path, entry.id()),
         }
     }
@@ -291,10 +295,10 @@ impl<'a> Walk<'a> {
             Ok(name) => name,
             Err(reason) => {
                 let path = format!("{prefix}{}", shown(entry.name_bytes()));
-                // The files below a folder with an unreadable name cannot be named; one of them
-                // might be a manifest.
+                // Files under a directory with an unreadable name have no usable path, and one of
+                // them might be a manifest.
                 let below = match kind(entry) {
-                    Kind::Folder => format!("{path}/a.yaml"),
+                    Kind::SourceDirectory => format!("{path}/a.yaml"),
                     _ => path.clone(),
                 };
                 self.unusable(&below, &path, reason);
@@ -303,9 +307,9 @@ impl<'a> Walk<'a> {
         };
         let path = format!("{prefix}{name}");
         let reason = match kind(entry) {
-            _ if path.len() > PATH_BYTES_MAX => "its path is longer than 4096 bytes; shorten it",
+            _ if path.len() > PATH_BYTES_MAX => "the path is longer than 4096 bytes; shorten it",
             Kind::Symlink => "is a symbolic link, which is not followed; commit the file itself",
-            Kind::Submodule => "is a submodule, which is not followed; commit its files themselves",
+            Kind::Submodule => "is a submodule, which is not followed; commit its files directly",
             kind => return Some((path, kind)),
         };
         self.unusable(&path, &path, reason);
@@ -332,15 +336,18 @@ impl<'a> Walk<'a> {
         let bytes = self.size(id)?;
         if bytes > self.limits.file_bytes {
             let most = self.limits.file_bytes;
-            let way_out = "split the file, or name it in .mainstayignore if it is not a manifest";
-            self.problem(&path, format!("has {bytes} bytes, more than {most}; {way_out}"));
+            let way_out = "split the file, or add it to .mainstayignore if it is not a manifest";
+            self.problem(
+                &path,
+                format!("is {bytes} bytes, which exceeds the limit of {most}; {way_out}"),
+            );
             return Ok(());
         }
         self.bytes += bytes;
         if self.bytes > self.limits.commit_bytes {
             let most = self.limits.commit_bytes;
             let message = format!(
-                "the files of the commit have more than {most} bytes together; split the repository"
+                "the total size of the commit's files exceeds {most} bytes; split the repository"
             );
             self.problem("", message);
             self.full = true;
@@ -362,8 +369,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The result in order. A path that a crafted tree has twice is a problem, and neither file is
-    /// used.
+    /// The sorted result. A path that appears twice in a crafted tree is a problem, and neither
+    /// file is used.
     pub(super) fn finish(mut self) -> Files {
         self.found.files.sort();
         let twice: Vec<String> = (self.found.files)
@@ -372,7 +379,10 @@ impl<'a> Walk<'a> {
             .map(|pair| pair[0].path.clone())
             .collect();
         for path in &twice {
-            self.problem(path, "appears twice in its folder; rewrite the commit with git".into());
+            self.problem(
+                path,
+                "appears twice in its directory; rewrite the commit with git".into(),
+            );
         }
         self.found.files.retain(|file| twice.binary_search(&file.path).is_err());
         self.found.problems.sort();
@@ -381,7 +391,7 @@ impl<'a> Walk<'a> {
 
     fn size(&mut self, id: Oid) -> Result<u64> {
         let reader = self.reader;
-        let damage = |cause| reader.meaning(cause);
+        let damage = |cause| reader.explain_error(cause);
         let odb = match self.odb.take() {
             Some(odb) => odb,
             None => reader.repo.odb().map_err(damage)?,
@@ -389,28 +399,28 @@ impl<'a> Walk<'a> {
         let (bytes, kind) = odb.read_header(id).map_err(damage)?;
         self.odb = Some(odb);
         if kind != git2::ObjectType::Blob {
-            let reason = format!("{id} should be a file and is a {kind}");
+            let reason = format!("{id} should be a file, but is a {kind}");
             return Err(Error::Argument { what: "the tree of the commit".into(), reason });
         }
         Ok(bytes as u64)
     }
 }
 
-/// Checks a name that is one part of a path; the error is the reason why it cannot be used. Names
-/// that have a special meaning for file systems or for Git are refused although mainstay never
-/// writes them to disk: a user checks the repository out elsewhere.
+/// Validates one path component; the error is the reason why it cannot be used. Names that have a
+/// special meaning for file systems or for Git are rejected even though mainstay never writes them
+/// to disk, because users check the repository out elsewhere.
 pub(super) fn proper_name(name: &[u8]) -> std::result::Result<&str, &'static str> {
-    let text = std::str::from_utf8(name).map_err(|_| "its name is not UTF-8; rename it")?;
+    let text = std::str::from_utf8(name).map_err(|_| "the name is not valid UTF-8; rename it")?;
     let lower = text.to_ascii_lowercase();
     match text {
         "" => Err("has an empty name; rewrite the commit with git"),
-        "." | ".." => Err("its name leaves the folder; rewrite the commit with git"),
-        _ if text.contains('/') => Err("its name holds a '/'; rewrite the commit with git"),
+        "." | ".." => Err("the name escapes its directory; rewrite the commit with git"),
+        _ if text.contains('/') => Err("the name contains '/'; rewrite the commit with git"),
         _ if text.chars().any(char::is_control) => {
-            Err("its name holds control characters; rename it")
+            Err("the name contains control characters; rename it")
         }
         _ if lower == "git~1" || lower.trim_end_matches(['.', ' ']) == ".git" => {
-            Err("its name is one of Git's own; rename it")
+            Err("the name is reserved by Git; rename it")
         }
         _ => Ok(text),
     }

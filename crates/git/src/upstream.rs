@@ -10,7 +10,7 @@ use std::{
 use pki::Proxy;
 use rustls::{ClientConfig, ClientConnection, pki_types::ServerName};
 
-/// Bytes of TLS records that are read at once: the size of the largest record.
+/// Read buffer size for TLS records, in bytes: the size of the largest record.
 const RECORD_BYTES: usize = 16 << 10;
 
 /// How a server is reached.
@@ -20,7 +20,7 @@ pub(super) struct Route {
     pub(super) host: String,
     /// TCP port.
     pub(super) port: u16,
-    /// The proxy on the way.
+    /// The proxy to connect through.
     pub(super) proxy: Option<Proxy>,
     /// The TLS client, for HTTPS.
     pub(super) tls: Option<Arc<ClientConfig>>,
@@ -75,9 +75,9 @@ pub(super) fn is_certificate_error(error: &io::Error) -> bool {
     matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
 }
 
-/// Connects to the first address of `host:port` that answers in time.
+/// Connects to the first address of `host:port` that responds in time.
 fn connect(address: &str, until: Instant) -> io::Result<TcpStream> {
-    let mut last = io::Error::other("its name has no address");
+    let mut last = io::Error::other("the host name did not resolve to any address");
     for address in address.to_socket_addrs()? {
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -104,7 +104,7 @@ fn open_tunnel(socket: &mut TcpStream, proxy: &Proxy, target: &str) -> io::Resul
 }
 
 fn proxy_failure(proxy: &Proxy, cause: &io::Error) -> io::Error {
-    io::Error::other(format!("the proxy {}: {cause}", proxy.address()))
+    io::Error::other(format!("proxy {}: {cause}", proxy.address()))
 }
 
 /// An open connection. One thread may read while another writes: the lock is never held while the

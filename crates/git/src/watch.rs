@@ -1,4 +1,4 @@
-//! Notices changes of a repository on this machine.
+//! Detects changes to a local repository.
 
 use std::{
     os::unix::fs::MetadataExt,
@@ -21,8 +21,8 @@ pub struct Watch {
 impl Watch {
     /// Watches the refs of the repository in `path` (bare or not).
     ///
-    /// With `reference` (`refs/heads/main`), changes of other refs are ignored, for example
-    /// mainstay's status commits; without it, every ref counts. Only writes on this machine are
+    /// With `reference` (`refs/heads/main`), changes to other refs are ignored, for example
+    /// mainstay's status commits; without it, every ref is watched. Only writes on this host are
     /// seen, so the caller must still poll.
     pub fn start(path: &Path, reference: Option<&str>) -> Result<Self> {
         let dir = git_dir(path)?;
@@ -34,7 +34,7 @@ impl Watch {
         let mut watcher = notify::recommended_watcher(move |event: notify::Result<Event>| {
             let relevant = match event {
                 Ok(event) => is_move(&event, &packed, wanted.as_deref()),
-                // The queue overflowed or the folder disappeared: one more fetch does no harm.
+                // The queue overflowed or the directory disappeared: an extra fetch is harmless.
                 Err(_) => true,
             };
             if relevant {
@@ -55,7 +55,7 @@ impl Watch {
         inode_of(&self.dir) != self.inode
     }
 
-    /// Waits until a ref moved; several moves may give one answer. `None` when the watch has ended.
+    /// Waits until a ref moves; several moves may be coalesced. `None` when the watch has ended.
     pub async fn moved(&mut self) -> Option<()> {
         self.moved.recv().await
     }
@@ -73,14 +73,14 @@ fn git_dir(path: &Path) -> Result<PathBuf> {
 
 fn watching(path: &Path, cause: &notify::Error) -> Error {
     let reason = format!(
-        "it cannot be watched: {cause}; raise fs.inotify.max_user_watches if that is the limit"
+        "watch failed: {cause}; increase fs.inotify.max_user_watches if that limit was reached"
     );
     Error::Disk { path: path.into(), reason }
 }
 
-/// Whether an event can mean that the wanted ref moved. Git writes `main.lock` and renames it to
-/// `main`. A new folder above the ref counts too: its files may have been written before the folder
-/// was watched.
+/// Whether an event can mean that the watched ref moved. Git writes `main.lock` and renames it to
+/// `main`. A new parent directory of the ref also matches: its files may have been written before
+/// the directory was watched.
 fn is_move(event: &Event, packed: &Path, wanted: Option<&Path>) -> bool {
     let lock = |path: &Path| path.extension().is_some_and(|ending| ending == "lock");
     if event.kind.is_access() {

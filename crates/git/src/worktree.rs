@@ -1,5 +1,5 @@
-//! The repository in which a person works. Its files and commits can be shown to a cluster before
-//! they are pushed.
+//! A user's local repository. Its files and commits can be sent to a cluster before they are
+//! pushed.
 //!
 //! New objects are kept in memory: the index and the objects of the repository do not change.
 
@@ -23,15 +23,15 @@ const MEMORY_PRIORITY: i32 = 1000;
 /// The message of a commit that holds the working tree.
 const MESSAGE: &str = "Working tree\n";
 
-/// A person's working tree.
+/// A user's working tree.
 pub struct Worktree {
     repo: Repository,
-    /// Holds Git's files for a folder that is not in a repository.
+    /// Contains Git's files for a directory that is not in a repository.
     _beside: Option<TempDir>,
 }
 
 impl Worktree {
-    /// Finds the repository that contains a folder; `None` when the folder is not in one.
+    /// Finds the repository that contains a directory; `None` if there is none.
     pub fn discover(dir: &Path) -> Result<Option<Self>> {
         match Repository::discover(dir) {
             Ok(repo) => Self::of(repo, None).map(Some),
@@ -40,7 +40,7 @@ impl Worktree {
         }
     }
 
-    /// Opens a folder that is not in a repository, as the working tree of a repository without
+    /// Opens a directory that is not in a repository, as the working tree of a repository without
     /// commits.
     pub fn without_repository(dir: &Path) -> Result<Self> {
         let beside = tempfile::tempdir().map_err(|cause| Error::disk(dir, &cause))?;
@@ -57,7 +57,7 @@ impl Worktree {
         Ok(Self { repo, _beside: beside })
     }
 
-    /// The folder of the working tree; `None` for a bare repository.
+    /// The directory of the working tree; `None` for a bare repository.
     pub fn files(&self) -> Option<&Path> {
         self.repo.workdir()
     }
@@ -67,14 +67,14 @@ impl Worktree {
         find_commit(&self.repo, commit).is_ok()
     }
 
-    /// Finds a commit by an id, branch, tag or other revision that a person typed.
+    /// Finds a commit by a user-supplied ID, branch, tag or other revision.
     pub fn revision(&self, text: &str) -> Option<CommitId> {
         let object = self.repo.revparse_single(text).ok()?;
         Some(commit_id(object.peel_to_commit().ok()?.id()))
     }
 
-    /// Makes a commit of the working tree on top of the checked-out commit, with all files that
-    /// `git add --all` would take. Returns the checked-out commit when no file differs.
+    /// Creates a commit of the working tree on top of the checked-out commit, with all files that
+    /// `git add --all` would stage. Returns the checked-out commit if no file differs.
     pub fn draft(&self, who: &Person) -> Result<CommitId> {
         let tree = self.tree()?;
         let head = match self.repo.head() {
@@ -96,7 +96,7 @@ impl Worktree {
             reason: reason.to_owned(),
         };
         if self.repo.is_bare() {
-            return Err(unusable("it has no working tree; name a revision"));
+            return Err(unusable("it has no working tree; specify a revision"));
         }
         let mut index = self.repo.index()?;
         if index.has_conflicts() {
@@ -111,12 +111,12 @@ impl Worktree {
         Ok(Reader::over(Repository::from_odb(self.repo.odb()?)?, self.repo.path()))
     }
 
-    /// Whether Git ignores a folder of the working tree.
+    /// Whether Git ignores a directory of the working tree.
     pub fn ignores(&self, path: &str) -> bool {
         !path.is_empty() && self.repo.is_path_ignored(path).unwrap_or(false)
     }
 
-    /// Packs all objects that `new` reaches and `old` does not.
+    /// Packs all objects reachable from `new` but not from `old`.
     pub fn pack(&self, old: Option<&CommitId>, new: &CommitId) -> Result<Vec<u8>> {
         pack(&self.repo, old, new)
     }

@@ -15,21 +15,22 @@ use crate::{
     validate::webhooks,
 };
 
-/// What an admission does when a webhook does not answer.
+/// What admission does when a webhook does not respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Webhooks {
-    /// It fails, and is tried again.
+    /// It fails, and is retried.
     Required,
     /// It continues: the commit that is rolled back may have broken the webhook.
     IfReachable,
 }
 
-/// Most attempts to write the status of a commit while the commit controller writes it too.
+/// Maximum number of attempts to write the status of a commit while the commit controller writes it
+/// too.
 const WRITE_ATTEMPTS_MAX: u32 = 10;
 
 impl SourceSync {
     /// Makes a rendered commit the head of its source after the commands of `first`, or records the
-    /// freeze that holds it or the reason why it is refused. The caller holds the commit lock.
+    /// freeze that blocks it or the reason for its rejection. The caller holds the commit lock.
     pub(crate) async fn apply_candidate(
         &self,
         view: &View,
@@ -44,7 +45,7 @@ impl SourceSync {
                 CommitSyncWork::Review => {
                     let Candidate { wanted, deletes, .. } = commit_sync.candidate();
                     let quota = self.store.quota();
-                    if let Some(message) = quota.refusal_of_commit(view, wanted, deletes) {
+                    if let Some(message) = quota.commit_rejection(view, wanted, deletes) {
                         commit_sync.refuse(vec![Problem { message, ..Problem::default() }]);
                         continue;
                     }
@@ -90,8 +91,8 @@ impl SourceSync {
         }
     }
 
-    /// Proposes the commands that `commands` makes of the newest View, and again when another
-    /// writer came first.
+    /// Proposes the commands that `commands` builds from the latest View, and retries on a conflict
+    /// with another writer.
     pub(crate) async fn record(
         &self,
         commands: impl Fn(&View) -> Vec<Command>,

@@ -17,7 +17,7 @@ pub(crate) fn instant_of(at: Timestamp) -> Instant {
     Instant::now() + at.since(now()).min(Duration::from_secs(86_400))
 }
 
-/// Waits until the wall clock shows `at`; for ever when there is no such time.
+/// Waits until the wall clock shows `at`; forever when there is no such time.
 pub(crate) async fn wait_until(at: Option<Timestamp>) {
     match at {
         Some(at) => tokio::time::sleep_until(instant_of(at)).await,

@@ -1,5 +1,5 @@
-//! Restores objects that Git has and that a user or a program deleted from the cluster, at once and
-//! without the remote.
+//! Immediately restores objects that are in Git but were deleted from the cluster, without
+//! contacting the remote.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ impl SourceSync {
 
     async fn try_restore(&self, lost: &BTreeSet<Key>) -> Result<(), Error> {
         let _lock = self.commit_lock.lock().await;
-        // Before this turn, a newer commit may have deleted some of the objects.
+        // A newer commit may have deleted some of the objects in the meantime.
         let view = &self.store.view();
         let due: BTreeSet<Key> = &drift::gone(view, &self.name) & lost;
         let Some(head) = view.head_of(&self.name).map(|head| head.commit.clone()) else {

@@ -6,40 +6,40 @@ use model::Problem;
 use raft::ProposeError;
 use state::{Outcome, Refusal};
 
-/// Most attempts at one commit while the head of its source moves.
+/// Maximum number of attempts at one commit while the head of its source moves.
 const ATTEMPTS_MAX: u32 = 5;
 
-/// The reason why a sync gave no new head.
+/// Why a sync did not produce a new head.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// An error of the remote or the mirror.
     #[error("{0}")]
     Git(#[from] git::Error),
-    /// An error of the log.
+    /// An error of the Raft log.
     #[error("log: {0}")]
     Propose(#[from] ProposeError),
     /// An object that mainstay writes itself is not valid.
     #[error("{0}")]
     Object(#[from] model::ObjectError),
-    /// A worker thread ended.
-    #[error("a thread of the importer ended: {0}")]
+    /// A worker thread terminated.
+    #[error("a sync thread terminated: {0}")]
     Thread(#[from] tokio::task::JoinError),
-    /// State refused the commit.
+    /// State rejected the commit.
     #[error("{0}")]
     Refused(Refusal),
     /// A repository that the commit builds on cannot be reached.
     #[error("{0}")]
     Base(Problem),
-    /// A webhook that must be asked about an object of the commit does not answer.
+    /// A webhook that must review an object of the commit does not respond.
     #[error("{0}")]
     Webhook(Problem),
-    /// The running commit cannot be rendered again.
+    /// The applied commit cannot be rendered again.
     #[error("{0}")]
     Back(String),
     /// An error of the mirror during a rollback or a rebase.
     #[error("{0}")]
     Repository(#[from] RepositoryError),
-    /// The mirror lacks a commit that a rollback needs.
+    /// The mirror is missing a commit that a rollback needs.
     #[error("{0}")]
     MissingCommit(RepositoryError),
 }
@@ -62,7 +62,7 @@ pub(crate) fn reason_of(error: &Error) -> &'static str {
     }
 }
 
-/// The first refusal as an error.
+/// The first rejection as an error.
 pub(crate) fn done(outcomes: Vec<Outcome>) -> Result<(), Error> {
     outcomes.into_iter().try_for_each(|outcome| match outcome {
         Outcome::Done(_) => Ok(()),
@@ -70,8 +70,8 @@ pub(crate) fn done(outcomes: Vec<Outcome>) -> Result<(), Error> {
     })
 }
 
-/// Imports a commit, and again at once if the head moved meanwhile. That is not a failure of the
-/// source: an entry of the leader before may have been applied late.
+/// Syncs a commit, and retries immediately if the head moved in the meantime. That is not a failure
+/// of the source: an entry from the previous leader may have been applied late.
 pub(crate) async fn retry_if_head_moved<F>(import: impl Fn() -> F) -> Result<(), Error>
 where
     F: Future<Output = Result<(), Error>>,
@@ -88,7 +88,7 @@ where
     }
 }
 
-/// The answer of the API for an error of Git.
+/// The API response for a Git error.
 pub(crate) fn api_failure(error: &git::Error) -> Failure {
     match error {
         git::Error::Unknown { .. } | git::Error::Missing { .. } => {
@@ -111,7 +111,8 @@ mod tests {
 
     use super::*;
 
-    /// The attempts at a commit that State refuses so many times, and whether it is imported.
+    /// The number of attempts for a commit that State rejects this many times, and whether it is
+    /// synced.
     async fn attempts(refusal: &Refusal, times: u32) -> (u32, bool) {
         let count = Cell::new(0);
         let import = || async {

@@ -28,7 +28,7 @@ impl SourceSync {
         Ok(tokio::task::spawn_blocking(move || mirror.fetch(within)).await??)
     }
 
-    /// Fetches the running commits of the source and its units into the mirror of a follower,
+    /// Fetches the applied commits of the source and its units into the mirror of a follower,
     /// without checking them, so that this server can roll them back if it leads later while the
     /// remote is unreachable.
     pub(crate) async fn prefetch(&self) {
@@ -54,8 +54,8 @@ impl SourceSync {
         }
     }
 
-    /// Watches a ref of a remote on this machine, or all its refs, unless `watch` does so already.
-    /// The repository may have been absent or replaced.
+    /// Watches one ref, or all refs, of a remote on this host, unless `watch` already does. The
+    /// repository may have been missing or replaced.
     pub(crate) fn renew_watch(&self, watch: &mut Option<Watch>, reference: Option<&str>) {
         let Some(path) = self.mirror.remote().local_path() else { return };
         if watch.as_ref().is_none_or(Watch::is_stale) {
@@ -96,7 +96,7 @@ impl SourceSync {
     }
 }
 
-/// Waits until a ref moves; for ever when no ref is watched.
+/// Waits until a ref moves; forever when no ref is watched.
 pub(crate) async fn moved(watch: &mut Option<git::watch::Watch>) {
     match watch {
         Some(some) => {
@@ -120,7 +120,7 @@ pub fn reference(reference: &GitReference) -> Result<Reference, String> {
         (None, Some(tag), None) => Ok(Reference::Tag(tag.clone())),
         (None, None, Some(commit)) => CommitId::parse(commit)
             .map(Reference::Commit)
-            .ok_or_else(|| format!("source.reference.commit: {commit:?} is not a full id")),
-        _ => Err("source.reference: give a branch, a tag or a commit, one of them".into()),
+            .ok_or_else(|| format!("source.reference.commit: {commit:?} is not a full commit ID")),
+        _ => Err("source.reference: specify exactly one of branch, tag or commit".into()),
     }
 }

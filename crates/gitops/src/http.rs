@@ -7,13 +7,13 @@ use std::{
 
 use axum::body::Bytes;
 use hyper::{Request, Uri, header};
-use pki::{Answer, AskError, AskLimits, ExternalClient};
+use pki::{Answer, ExternalClient, HttpRequestError, RequestLimits};
 use rustls::ClientConfig;
 
-/// Most redirects of one URL; the hosts of releases use one or two.
+/// Maximum number of redirects of one URL; the hosts of releases use one or two.
 pub const REDIRECTS_MAX: usize = 5;
 
-/// Seconds that a connection may take.
+/// Timeout in seconds for a connection.
 const CONNECT_SECONDS_MAX: u64 = 10;
 
 /// Reads a URL; the body has at most `bytes`.
@@ -22,12 +22,12 @@ pub async fn ask(
     tls: Option<Arc<ClientConfig>>,
     until: Instant,
     bytes: usize,
-) -> Result<Answer, AskError> {
+) -> Result<Answer, HttpRequestError> {
     let request = Request::get(place)
         .header(header::USER_AGENT, concat!("mainstay/", env!("CARGO_PKG_VERSION")))
         .body(Bytes::new())
-        .map_err(|e| AskError::Malformed(e.to_string()))?;
-    let limits = AskLimits {
+        .map_err(|e| HttpRequestError::Malformed(e.to_string()))?;
+    let limits = RequestLimits {
         connect: Duration::from_secs(CONNECT_SECONDS_MAX),
         answer: until.saturating_duration_since(Instant::now()),
         bytes,

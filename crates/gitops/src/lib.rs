@@ -1,4 +1,7 @@
-#![expect(clippy::disallowed_methods, reason = "reads the clock, draws ids, owns mirrors on disk")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "reads the clock, generates ids, owns mirrors on disk"
+)]
 //! Syncs the cluster with Git repositories, and writes results back to Git.
 //!
 //! In: the spec and the mirror of each source, and a [`ClusterStore`]. Out: entries of the Raft
@@ -9,7 +12,7 @@
 //!
 //! | step | module | result |
 //! |---|---|---|
-//! | 1 | `fetch` | the newest commit is in the mirror |
+//! | 1 | `fetch` | the latest commit is in the mirror |
 //! | 2 | `verify` | its signatures and ancestry are checked |
 //! | 3 | `render` | its files are objects |
 //! | 4 | `validate` | a candidate: changes against State, and problems |
@@ -17,10 +20,10 @@
 //! | 6 | `status` | the GitSource, the status branch and the notes show the result |
 //!
 //! `runner` has the loops of one source, `sources` starts them for each GitSource, and `units` runs
-//! the steps for each folder of a source with units. `drift` restores deleted objects, `plan` runs
-//! steps 1 to 4 as a preview, and `write_back` turns API writes and rollbacks into commits.
+//! the steps for each directory of a source with units. `drift` restores deleted objects, `plan`
+//! runs steps 1 to 4 as a preview, and `write_back` turns API writes and rollbacks into commits.
 //!
-//! Never here: what is due and what is allowed. `leader` and `delivery` decide that.
+//! Not here: what is due and what is allowed. `leader` and `delivery` decide that.
 
 mod apply;
 mod clock;

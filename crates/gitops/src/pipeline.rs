@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl SourceSync {
-    /// As [`sync_locked`](Self::sync_locked), but takes the commit lock itself, after the fetch.
+    /// Like [`sync_locked`](Self::sync_locked), but takes the commit lock itself, after the fetch.
     pub(crate) async fn sync(&self) -> Result<CommitId, Error> {
         let base = || unpushed::base(&self.store.view(), &self.name);
         let before = base();
@@ -34,7 +34,7 @@ impl SourceSync {
         self.sync_locked(self.fetch_time).await
     }
 
-    /// Fetches, and applies the newest commit, unless it is already the head or was refused. The
+    /// Fetches, and applies the latest commit, unless it is already the head or was rejected. The
     /// caller holds the commit lock.
     pub(crate) async fn sync_locked(&self, within: Duration) -> Result<CommitId, Error> {
         let fetched = self.fetch_within(within).await?;
@@ -62,7 +62,7 @@ impl SourceSync {
     }
 
     /// Renders a commit and makes it the head, with the unpushed commits on top, or records why it
-    /// is refused. The caller holds the commit lock.
+    /// is rejected. The caller holds the commit lock.
     pub(crate) async fn apply_commit(&self, tip: &CommitId) -> Result<(), Error> {
         let seen_at = clock::now();
         self.confirm_pushed(tip).await?;

@@ -34,7 +34,7 @@ impl SourceRunner {
         }
     }
 
-    /// The importer of the source itself, with its mirror.
+    /// The sync handle of the source itself, with its mirror.
     pub(crate) fn top(&self) -> &SourceSync {
         match self {
             Self::Whole(importer) => importer,
@@ -86,7 +86,7 @@ impl SourceRunner {
         }
     }
 
-    /// The importer of the source, or of its unit with this name.
+    /// The sync handle of the source, or of its unit with this name.
     fn importer(&self, name: &str) -> Option<Arc<SourceSync>> {
         match self {
             Self::Whole(importer) => Some(importer.clone()),
@@ -94,7 +94,7 @@ impl SourceRunner {
         }
     }
 
-    /// Pushes the commits that run and are not on the branch yet.
+    /// Pushes the commits that are applied but not on the branch yet.
     async fn push_loop(&self, stop: &CancellationToken) {
         let top = self.top();
         let (mut views, mut roles) = (top.store.views(), top.store.roles());
@@ -158,7 +158,7 @@ impl SourceRunner {
         poller.fetched(is_done, clock::now(), |failures| self.top().poll_delay(failures));
     }
 
-    /// Holds the source at its running commit, also while a fetch waits for the remote.
+    /// Keeps the source at its applied commit, even while a fetch waits for the remote.
     async fn repair_loop(&self, stop: &CancellationToken) {
         let top = self.top();
         let (mut views, mut roles) = (top.store.views(), top.store.roles());
@@ -197,7 +197,7 @@ async fn push_whole(importer: &SourceSync, push: &PendingPush) -> Result<(), Err
 }
 
 /// Rolls back a failed commit or restores lost objects. Returns the commit whose rollback must be
-/// tried again.
+/// retried.
 async fn repair(importer: &SourceSync, work: RepairWork) -> Option<CommitName> {
     match work {
         RepairWork::RollBack(bad) => (!importer.roll_back(&bad).await).then_some(bad),

@@ -35,17 +35,17 @@ pub struct SourceSync {
     pub(crate) keys: Arc<Keys>,
     /// For a unit: the signature of the commit, which its source has checked for all units.
     pub(crate) unit_signature: Option<SharedSignature>,
-    /// The keys that open sealed files.
+    /// The keys that decrypt sealed files.
     pub(crate) keyring: Arc<Keyring>,
-    /// Seconds for which the nodes of an earlier cluster are awaited.
+    /// Seconds to wait for the nodes of a previous cluster.
     pub(crate) return_seconds: i64,
-    /// The time for one fetch.
+    /// The timeout for one fetch.
     pub(crate) fetch_time: Duration,
     /// The last commit that was read.
     pub(crate) render_cache: Arc<Mutex<Option<RenderedCommit>>>,
     nudge: Arc<Notify>,
     /// The lock for making, reading and proposing a new commit. Without it, the entries of two
-    /// commits could alternate in the log, and State would refuse both.
+    /// commits could alternate in the Raft log, and State would reject both.
     pub(crate) commit_lock: tokio::sync::Mutex<()>,
     /// The numbers of restored objects.
     pub(crate) drift: Arc<DriftStats>,
@@ -56,7 +56,7 @@ pub struct SourceSync {
 }
 
 impl SourceSync {
-    /// An importer of the source with this name, which uses `mirror`.
+    /// A sync handle of the source with this name, which uses `mirror`.
     pub fn new(
         store: Store,
         mirror: Arc<Mirror>,
@@ -89,7 +89,7 @@ impl SourceSync {
         }
     }
 
-    /// The importer of a unit of this source, with the same mirror and keys.
+    /// The sync handle of a unit of this source, with the same mirror and keys.
     pub(crate) fn unit(
         &self,
         name: &str,
@@ -110,12 +110,12 @@ impl SourceSync {
         spec
     }
 
-    /// Sets the keys that open sealed files.
+    /// Sets the keys that decrypt sealed files.
     pub fn with_keyring(self, keyring: Arc<Keyring>) -> Self {
         Self { keyring, ..self }
     }
 
-    /// Sets the seconds for which nodes are awaited.
+    /// Sets the seconds to wait for nodes.
     pub fn with_node_return_seconds(self, return_seconds: i64) -> Self {
         Self { return_seconds, ..self }
     }
@@ -125,7 +125,7 @@ impl SourceSync {
         Self { fetch_time: seconds.map_or(self.fetch_time, Duration::from_secs), ..self }
     }
 
-    /// The handle that wakes the importer at once, for a hook or a person.
+    /// The handle that triggers an immediate sync, for a hook or a user.
     pub fn nudge(&self) -> Arc<Notify> {
         self.nudge.clone()
     }
@@ -140,7 +140,7 @@ impl SourceSync {
         self.drift.corrected()
     }
 
-    /// Whether this importer follows the main source, which defines the other sources.
+    /// Whether this sync handle follows the main source, which defines the other sources.
     pub(crate) fn is_main(&self) -> bool {
         self.name == MAIN_SOURCE
     }

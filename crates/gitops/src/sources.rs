@@ -1,4 +1,4 @@
-//! Follows the sources that `GitSource` objects define: each source has an importer, which starts
+//! Syncs the sources that `GitSource` objects define: each source has a sync handle, which starts
 //! and stops with its object.
 
 use std::{
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::{runner::SourceRunner, source::SourceSync};
 use crate::{clock, fetch::reference, render::sealed::Opener, store::Store, verify::trusted_keys};
 
-/// The folder with the mirrors of these sources, in the folder of the server.
+/// The directory with the mirrors of these sources, in the directory of the server.
 const FOLDER: &str = "sources";
 
 /// The key of a source's Secret with the certificates by which its host is trusted.
@@ -30,24 +30,24 @@ pub struct Sources {
     store: Store,
     opener: Opener,
     dir: PathBuf,
-    /// Whether the main source is a folder of this machine: only then may other sources be folders
-    /// too. Otherwise a commit could make the server read its own disk.
+    /// Whether the main source is a local directory: only then are other sources allowed to be
+    /// local. Otherwise a commit could make the server read its own disk.
     local: bool,
     followed: Mutex<BTreeMap<String, FollowedSource>>,
 }
 
-/// A source that is followed.
+/// A source that is synced.
 struct FollowedSource {
     wanted: SourceInput,
-    /// The importer, or the reason why the source cannot be followed.
+    /// The sync handle, or the reason why the source cannot be synced.
     importer: Result<SourceRunner, String>,
     stop: CancellationToken,
-    /// The running task. The next follower starts after this task has ended, so that the old policy
-    /// admits no further commit.
+    /// The running task. The next one starts only after it has exited, so that no further commit is
+    /// accepted under the old policy.
     task: Option<Id>,
 }
 
-/// The settings of a follower; when they change, a new follower replaces it.
+/// The settings of a sync task; when they change, the task is replaced.
 #[derive(Clone, PartialEq)]
 struct SourceInput {
     spec: GitSourceSpec,
@@ -55,20 +55,20 @@ struct SourceInput {
 }
 
 impl Sources {
-    /// Starts without any source; the mirrors are in a folder of `dir`.
+    /// Starts without any source; the mirrors are in a directory of `dir`.
     pub fn new(store: Store, dir: &Path, main: &Remote, opener: Opener) -> Self {
         let local = main.local_path().is_some();
         Self { store, opener, dir: dir.join(FOLDER), local, followed: Mutex::default() }
     }
 
-    /// Wakes the followers of all sources.
+    /// Wakes the sync tasks of all sources.
     pub fn nudge(&self) {
         let followed = self.lock();
         let importers = followed.values().filter_map(|one| one.importer.as_ref().ok());
         importers.for_each(|importer| importer.top().nudge().notify_one());
     }
 
-    /// The mirror of a followed source.
+    /// The mirror of a synced source.
     pub fn mirror(&self, name: &str) -> Option<Arc<Mirror>> {
         let view = self.store.view();
         let whole = view.get::<GitSource>("", name).and_then(GitSource::parent);
@@ -77,7 +77,7 @@ impl Sources {
         Some(importer.top().mirror.clone())
     }
 
-    /// Follows all sources of State until `stop`.
+    /// Syncs all sources of State until `stop`.
     pub async fn run(&self, stop: CancellationToken) {
         let (mut views, mut roles) = (self.store.views(), self.store.roles());
         let mut running = JoinSet::new();
@@ -95,7 +95,7 @@ impl Sources {
     }
 
     async fn follow(&self, view: &View, stop: &CancellationToken, running: &mut JoinSet<()>) {
-        // The follower of a source also follows its units.
+        // The sync task of a source also syncs its units.
         let wanted: BTreeMap<String, SourceInput> = source_policy::guests(view)
             .filter(|(_, source)| source.parent().is_none())
             .map(|(name, source)| (name.to_owned(), self.input_of(view, &source.spec)))
@@ -143,8 +143,8 @@ impl Sources {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Stops the followers whose source is gone or has new settings; returns the sources whose
-    /// follower has ended.
+    /// Stops the sync tasks whose source was deleted or has new settings; returns the sources whose
+    /// task has exited.
     fn stop_outdated(&self, wanted: &BTreeMap<String, SourceInput>) -> Vec<String> {
         let mut followed = self.lock();
         for (name, one) in followed.iter() {
@@ -157,14 +157,14 @@ impl Sources {
         followed.extract_if(.., over).map(|(name, _)| name).collect()
     }
 
-    /// Records that a follower has ended, because it was stopped or because of a defect.
+    /// Records that a sync task has exited, because it was stopped or because of a bug.
     fn ended(&self, ended: Result<(Id, ()), JoinError>) {
         let id = ended.as_ref().map_or_else(JoinError::id, |(id, ())| *id);
         for one in self.lock().values_mut().filter(|one| one.task == Some(id)) {
             one.task = None;
             if let (Err(error), false) = (&ended, one.stop.is_cancelled()) {
-                let how = "change its spec to have it followed again";
-                one.importer = Err(format!("what followed it has ended ({error}): {how}"));
+                let how = "change its spec to restart it";
+                one.importer = Err(format!("the sync task terminated ({error}): {how}"));
             }
         }
     }
@@ -173,7 +173,7 @@ impl Sources {
         self.lock().contains_key(name)
     }
 
-    /// The sources that cannot be followed, each with the reason.
+    /// The sources that cannot be synced, each with the reason.
     fn not_followed(&self) -> Vec<(String, GitSourceSpec, String)> {
         let followed = self.lock();
         let why = |(name, one): (&String, &FollowedSource)| {
@@ -196,8 +196,8 @@ impl Sources {
             remote.anchors = pki::TrustAnchors::Pem(pem.clone());
         }
         if remote.local_path().is_some() && !self.local {
-            return Err("spec.url: file:// names a folder of the servers, which Git may only do \
-                        where the main source is one: use https:// or ssh://"
+            return Err("spec.url: file:// refers to a directory on the servers, which is only allowed if the main source \
+                 is also local: use https:// or ssh://"
                 .to_owned());
         }
         let keys = trusted_keys(&spec.verify.clone().unwrap_or_default(), None)
@@ -214,11 +214,13 @@ impl Sources {
 
     /// The credentials for the remote, from the source's Secret.
     fn auth(&self, name: &str, wanted: &SourceInput) -> Result<Auth, String> {
-        self.remove_key(name).map_err(|e| format!("{name}.key of an earlier release: {e}"))?;
+        self.remove_key(name)
+            .map_err(|e| format!("cannot remove {name}.key left by an earlier release: {e}"))?;
         let Some(named) = &wanted.spec.secret else { return Ok(Auth::None) };
-        let data = wanted.secret.as_ref().ok_or_else(|| {
-            format!("spec.secret: there is no Secret {named} (write namespace/name)")
-        })?;
+        let data = wanted
+            .secret
+            .as_ref()
+            .ok_or_else(|| format!("spec.secret: Secret {named} not found (use namespace/name)"))?;
         let text = |field: &str| {
             let decoded = text::decode_lines(data.get(field)?);
             let wrong = |e| format!("spec.secret: {named}: {field}: {e}");
@@ -239,7 +241,7 @@ impl Sources {
         Ok(Auth::Password { user, password })
     }
 
-    /// The present settings of a source's follower.
+    /// The current settings of a source's sync task.
     fn input_of(&self, view: &View, spec: &GitSourceSpec) -> SourceInput {
         let named = spec.secret.as_deref().and_then(|named| named.split_once('/'));
         let key = named.map(|(namespace, name)| Key::of::<Secret>(namespace, name));
@@ -257,12 +259,12 @@ impl Sources {
 
     fn remove(&self, name: &str) -> std::io::Result<()> {
         self.remove_key(name)?;
-        // The other repositories that the source built on are beside its mirror.
+        // The other repositories that the source built on are next to its mirror.
         std::fs::remove_dir_all(self.dir.join(format!("{name}.git.bases"))).or_else(absent)?;
         std::fs::remove_dir_all(self.dir.join(format!("{name}.git"))).or_else(absent)
     }
 
-    /// Writes the reason why a source cannot be followed into its status, unless the status has it
+    /// Writes the reason why a source cannot be synced into its status, unless the status has it
     /// already.
     async fn write_status(&self, name: &str, spec: &GitSourceSpec, why: &str) {
         if !self.store.is_leader() {
@@ -270,7 +272,7 @@ impl Sources {
         }
         let result = Err(("InvalidConfiguration", why.to_owned()));
         let command =
-            update_source_status(&self.store.view(), (name, spec), None, result, clock::now());
+            update_source_status(&self.store.view(), name, spec, None, result, clock::now());
         let Ok(Some(write)) = command else { return };
         if let Err(error) = self.store.propose(vec![write]).await {
             tracing::warn!(event = "source status not written", source = name, %error);

@@ -7,7 +7,7 @@ use std::{
 
 use model::Key;
 
-/// The counts of the importer, for metrics.
+/// The fetch counters, for metrics.
 #[derive(Debug, Default)]
 pub struct FetchStats {
     /// The number of successful fetches.

@@ -12,11 +12,11 @@ use std::{
 use delivery::{
     intake::is_news,
     units,
-    units::{Folder, Tip},
+    units::{SourceDirectory, Tip},
     unpushed,
     unpushed::PendingPush,
 };
-use git::{At, FolderId, Reader};
+use git::{At, DirectoryId, Reader};
 use kinds::{GitSource, GitSourceSpec};
 use leader::{DueUnit, UnitFiles, UnitsRound, UnitsWork};
 use model::{CommitId, Key, Problem};
@@ -34,12 +34,12 @@ use crate::{
     write_back::unpushed::{AfterPush, RebaseOutcome},
 };
 
-/// Most units that are read at the same time: further threads render their files.
+/// Maximum number of units that are read at the same time: further threads render their files.
 const READERS_MAX: usize = 4;
 
-/// Imports a source that the cluster takes by unit.
+/// Syncs a source unit by unit.
 pub(crate) struct UnitSync {
-    /// The importer of the source itself, with its mirror, its keys and the loops that it wakes.
+    /// The sync handle of the source itself, with its mirror, its keys and the loops that it wakes.
     top: SourceSync,
     /// The signature of the last trusted commit.
     unit_signature: SharedSignature,
@@ -51,9 +51,9 @@ pub(crate) struct UnitSync {
 #[derive(Default)]
 struct UnitCache {
     units: BTreeMap<String, Unit>,
-    /// The ignore rules with which the folders were read.
+    /// The ignore rules with which the directories were read.
     rules: Vec<u8>,
-    folders: Folders,
+    folders: SourceDirectories,
     /// The newest tip that was fetched.
     fetched: Option<CommitId>,
     /// The newest tip that all units have synced.
@@ -62,36 +62,37 @@ struct UnitCache {
     trusted: Option<CommitId>,
 }
 
-/// The content of each folder, with the id of the folder in Git.
-type Folders = BTreeMap<String, (FolderId, Arc<Folder>)>;
+/// The content of each directory, with the id of the directory in Git.
+type SourceDirectories = BTreeMap<String, (DirectoryId, Arc<SourceDirectory>)>;
 
 /// A unit.
 #[derive(Clone)]
 struct Unit {
     importer: Arc<SourceSync>,
-    /// The commit at which the unit was last synced, and the content of its folder in that commit.
+    /// The commit at which the unit was last synced, and the content of its directory in that
+    /// commit.
     synced: Option<(CommitId, Content)>,
 }
 
-/// The parts of a commit that a unit consists of, without bases elsewhere: its folder, and the
+/// The parts of a commit that a unit consists of, without bases elsewhere: its directory, and the
 /// ignore rules.
-type Content = (Option<FolderId>, At);
+type Content = (Option<DirectoryId>, At);
 
 /// The content of a tip, and whether it is trusted.
 struct TipScan {
     tip: Tip,
     verification: Verification,
-    ids: BTreeMap<String, FolderId>,
+    ids: BTreeMap<String, DirectoryId>,
     rules: At,
 }
 
 impl UnitSync {
-    /// An importer for the units of the source of `top`.
+    /// A sync handle for the units of the source of `top`.
     pub(crate) fn new(top: SourceSync) -> Self {
         Self { top, unit_signature: SharedSignature::default(), shared: Mutex::default() }
     }
 
-    /// The importer of the source itself.
+    /// The sync handle of the source itself.
     pub(crate) fn top(&self) -> &SourceSync {
         &self.top
     }
@@ -104,7 +105,7 @@ impl UnitSync {
         self.top.store.view()
     }
 
-    /// The importer of a unit with the given spec.
+    /// The sync handle of a unit with the given spec.
     fn importer(&self, name: &str, spec: &GitSourceSpec) -> Arc<SourceSync> {
         let mut shared = self.lock();
         let known = shared.units.get(name).filter(|unit| unit.importer.spec == *spec);
@@ -118,12 +119,12 @@ impl UnitSync {
         importer
     }
 
-    /// The importer of a unit that exists.
+    /// The sync handle of a unit that exists.
     pub(crate) fn unit(&self, name: &str) -> Option<Arc<SourceSync>> {
         Some(self.importer(name, &self.view().get::<GitSource>("", name)?.spec))
     }
 
-    /// Pushes the unpushed commits of a unit, after a rebase if other folders have changed.
+    /// Pushes the unpushed commits of a unit, after a rebase if other directories have changed.
     pub(crate) async fn push(&self, unit: &SourceSync, push: &PendingPush) -> Result<(), Error> {
         // A tip from before the push must not be synced after it.
         let _lock = self.top.commit_lock.lock().await;
@@ -150,7 +151,7 @@ impl UnitSync {
         unit.apply_commit(&tip).await
     }
 
-    /// Fetches from the remote, and syncs its tip for every unit that the tip concerns.
+    /// Fetches from the remote, and syncs its tip for every unit that the tip affects.
     pub(crate) async fn sync(&self) -> Result<CommitId, Error> {
         let _lock = self.top.commit_lock.lock().await;
         self.sync_locked().await
@@ -229,8 +230,8 @@ impl UnitSync {
         Ok(())
     }
 
-    /// Reads the files and folders directly in the path of the source, and checks the signature of
-    /// the commit.
+    /// Reads the files and directories directly in the path of the source, and checks the signature
+    /// of the commit.
     async fn scan(&self, tip: &CommitId) -> Result<TipScan, Error> {
         let (mirror, keys, spec) =
             (self.top.mirror.clone(), self.top.keys.clone(), self.top.spec.clone());
@@ -269,7 +270,7 @@ impl UnitSync {
         Ok(TipScan { tip, verification, ids, rules: at })
     }
 
-    /// The units that a tip concerns.
+    /// The units that a tip affects.
     async fn due(&self, scan: &Arc<TipScan>) -> Result<Vec<DueUnit>, Error> {
         let (view, name) = (self.view(), self.top.name.clone());
         for (unit, source) in units::of(&view, &name) {
@@ -327,7 +328,7 @@ impl UnitSync {
         }
     }
 
-    /// Makes a commit the head of a unit, or records the reason for its refusal.
+    /// Makes a commit the head of a unit, or records the reason for its rejection.
     async fn sync_unit(
         &self,
         unit: &DueUnit,
@@ -356,15 +357,16 @@ impl UnitSync {
     }
 }
 
-type ScanResult = (Tip, Folders, At);
+type ScanResult = (Tip, SourceDirectories, At);
 
-/// The files and folders directly in the path of a source; known folders are not read again.
+/// The files and directories directly in the path of a source; known directories are not read
+/// again.
 fn scan_tip(
     reader: &Reader,
     spec: &GitSourceSpec,
     commit: &CommitId,
     rules: &[u8],
-    known: Folders,
+    known: SourceDirectories,
 ) -> Result<ScanResult, Error> {
     let ignore = Ignore::parse(rules);
     let is_wanted = |path: &str| ignore.is_manifest(path);
@@ -378,8 +380,10 @@ fn scan_tip(
     };
     let at = reader.at(commit, render::IGNORE_FILE)?;
     let Some(listing) = reader.listing(commit, &spec.path, &is_wanted)? else {
-        let message =
-            format!("is not a folder of commit {}: create it, or change spec.path", commit.short());
+        let message = format!(
+            "is not a directory in commit {}: create it, or change spec.path",
+            commit.short()
+        );
         tip.problems.push(Problem { file: spec.path.clone(), message, ..Problem::default() });
         return Ok((tip, BTreeMap::new(), at));
     };
@@ -399,11 +403,11 @@ fn scan_tip(
 
 fn folder(
     reader: &Reader,
-    id: FolderId,
+    id: DirectoryId,
     path: &str,
     is_wanted: &dyn Fn(&str) -> bool,
-) -> Result<Folder, Error> {
-    let mut folder = Folder::default();
+) -> Result<SourceDirectory, Error> {
+    let mut folder = SourceDirectory::default();
     for file in reader.files_in(id, path, is_wanted)? {
         folder.is_used = true;
         if Layout::is_kustomization(&file.path) {

@@ -1,4 +1,4 @@
-//! Step 2: checks the signatures of a commit, and that it descends from the running commit.
+//! Step 2: checks the signatures of a commit, and that it descends from the applied commit.
 
 use std::sync::{Arc, Mutex};
 
@@ -21,7 +21,7 @@ pub(crate) struct Verification {
     pub(crate) problems: Vec<Problem>,
 }
 
-/// Checks the signature of a commit as its source demands; `head` is the running commit.
+/// Checks the signature of a commit as its source demands; `head` is the applied commit.
 ///
 /// A key must be valid when the server first sees the commit, because the author chooses the time
 /// in a commit. Only the first commit of a cluster is checked at its own time, so that it may be
@@ -59,7 +59,7 @@ pub(crate) fn verify_commit(
     Ok(verification)
 }
 
-/// The relation of a tip to the running commit. The running commit may be gone from the remote and
+/// The relation of a tip to the applied commit. The applied commit may be gone from the remote and
 /// from the mirror: then the tip does not descend from it.
 pub(crate) fn descent(reader: &Reader, head: &CommitId, tip: &CommitId) -> Descent {
     match (reader.contains(tip, head), reader.contains(head, tip)) {
@@ -73,7 +73,7 @@ pub(crate) fn descent(reader: &Reader, head: &CommitId, tip: &CommitId) -> Desce
 /// field.
 pub fn trusted_keys(spec: &VerifySpec, ours: Option<&SigningKey>) -> Result<Keys, String> {
     if let Some(since) = spec.since.as_ref().filter(|since| CommitId::parse(since).is_none()) {
-        return Err(format!("since: {since:?} is not a full id"));
+        return Err(format!("since: {since:?} is not a full commit ID"));
     }
     Keys::read(&spec.allowed_signers, &spec.revoked_keys, &spec.pgp_keys, ours)
         .map_err(|e| e.to_string())

@@ -22,15 +22,15 @@ use crate::{
 pub struct VetResult {
     /// The number of objects in the commit.
     pub objects: usize,
-    /// Paths of files and folders (with `/` at the end) that belong to other programs.
+    /// Paths of files and directories (with `/` at the end) that belong to other tools.
     pub left_alone: Vec<String>,
-    /// The problems for which the commit would be refused.
+    /// The problems for which the commit would be rejected.
     pub problems: Vec<Problem>,
-    /// Warnings for the commit's author; they do not refuse the commit.
+    /// Warnings for the commit's author; they do not reject the commit.
     pub warnings: Vec<Problem>,
 }
 
-/// Checks a commit as a new cluster would that follows the folder `root` and already has these
+/// Validates a commit as would a new cluster that syncs the directory `root` and already has these
 /// `namespaces`.
 pub fn vet(
     worktree: &Worktree,
@@ -101,7 +101,7 @@ impl EmptyCluster {
         Ok(empty)
     }
 
-    /// Applies the commands of a commit; returns the problems when it is refused.
+    /// Applies the commands of a commit; returns the problems when it is rejected.
     fn adopt(&mut self, commands: Vec<Command>) -> Result<Vec<Problem>, Error> {
         for command in commands {
             self.entries += 1;

@@ -18,7 +18,7 @@ pub struct Cause {
     /// The container that has the problem, if one does.
     container: Option<String>,
     message: String,
-    /// Whether something is wrong. Otherwise the pod starts, or waits for its turn.
+    /// Whether something is wrong. Otherwise the pod is starting or waiting for its turn.
     pub(crate) is_fault: bool,
 }
 

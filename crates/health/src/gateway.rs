@@ -10,9 +10,9 @@ use crate::value::Health;
 pub(crate) fn of_status(object: &Object) -> Option<Health> {
     let key = object.key();
     let (part, place) = match () {
-        () if key.is::<Gateway>() => ("listeners", "no node answers for it"),
+        () if key.is::<Gateway>() => ("listeners", "not served by any node"),
         () if key.is::<HttpRoute>() || key.is::<GrpcRoute>() => {
-            ("parents", "no Gateway that it names is there")
+            ("parents", "none of the referenced Gateways exists")
         }
         () => return None,
     };

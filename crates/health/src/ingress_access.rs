@@ -12,7 +12,7 @@ use state::View;
 
 use crate::value::Health;
 
-/// The reason of an Ingress with a rule for access that cannot be enforced.
+/// The reason for an Ingress with an access rule that cannot be enforced.
 pub const ACCESS_DENIED: &str = "AccessDenied";
 
 /// The fault of an Ingress that the nodes do not serve as it is written. Another controller may
@@ -37,8 +37,9 @@ pub fn access_fault(view: &View, object: &Object) -> Option<Health> {
     let host = access.external.as_ref().and_then(|auth| auth.url.host.as_deref());
     let service = host.and_then(|host| service_of_host(host, exists));
     if let Some((namespace, name)) = service.filter(|(at, name)| !exists(at, name)) {
-        let message =
-            format!("Service {namespace}/{name} of auth-url does not exist, so requests get 500");
+        let message = format!(
+            "Service {namespace}/{name} in auth-url does not exist, so requests fail with status 500"
+        );
         return Some(Health::fault(ACCESS_DENIED, &message));
     }
     if let Some(message) = ungranted_alias(view, &object.key().namespace, ingress) {
@@ -63,8 +64,8 @@ fn ungranted_alias(view: &View, own: &str, ingress: &Ingress) -> Option<String> 
         let grants = view.list(Some(other)).map(|(_, grant)| grant);
         (!may_alias(own, other, name, grants)).then(|| {
             format!(
-                "Service {alias} leads to Service {other}/{name}: add a ReferenceGrant to namespace \
-                 {other}, from the Services of {own} to that Service"
+                "Service {alias} points to Service {other}/{name}; add a ReferenceGrant in namespace {other} from \
+                 Services in {own} to that Service"
             )
         })
     })

@@ -1,9 +1,9 @@
 //! The health of objects: whether they work, and why not (docs/adr/0074-health.md).
 //!
-//! In: an object and a [`View`]. Out: its [`Health`] for people and metrics, and for a workload the
-//! [`Shortfall`] by which commits are judged; the first is derived from the second. `plan` and
-//! `report` call this crate, and their tests cover it with real controllers. Never here: clocks and
-//! commands.
+//! Takes an object and a [`View`]. Returns its [`Health`] for users and metrics and, for a
+//! workload, the [`Shortfall`] by which commits are evaluated; the former is derived from the
+//! latter. `plan` and `report` call this crate, and their tests cover it with real controllers. It
+//! uses no clocks and issues no commands.
 
 mod cause;
 mod gateway;
@@ -39,8 +39,8 @@ pub use value::{Health, Shortfall, WAITING, count};
 pub use workload::shortfall;
 
 /// The health of an object, including the objects that it depends on: the pods of a workload, the
-/// endpoints of a Service, the backends of an Ingress and the runs of a CronJob. The words stay the
-/// same while the cause does, also throughout a crash loop.
+/// endpoints of a Service, the backends of an Ingress and the runs of a CronJob. The text stays the
+/// same as long as the cause does, even during a crash loop.
 pub fn of(view: &View, object: &Object) -> Health {
     let (key, own) = (object.key(), of_status(object));
     if kinds::is_workload(key) {

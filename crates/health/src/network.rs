@@ -36,7 +36,7 @@ pub(crate) fn missing_endpoints(view: &View, object: &Object) -> Option<Health> 
     }
     let labels = spec.selector.iter().flatten().map(|(name, value)| format!("{name}={value}"));
     let message = match labels.collect::<Vec<_>>().join(",").as_str() {
-        "" => "it has no selector, and no EndpointSlice gives it a ready address".to_owned(),
+        "" => "it has no selector, and no EndpointSlice provides a ready address".to_owned(),
         selector => format!("no ready pod matches its selector {selector}"),
     };
     Some(Health::fault(NO_ENDPOINTS, &message))
@@ -46,7 +46,7 @@ fn is_external(spec: &ServiceSpec) -> bool {
     spec.type_.as_deref() == Some("ExternalName")
 }
 
-/// How many addresses are ready to answer for a Service.
+/// The number of ready endpoints of a Service.
 pub fn ready_endpoints(view: &View, service: &Object) -> u64 {
     let selector = service.view::<Service>().and_then(|s| s.spec.as_ref()?.selector.as_ref());
     if selector.is_some_and(|labels| !labels.is_empty()) {
@@ -71,8 +71,7 @@ pub fn ready_addresses<'a>(slices: impl Iterator<Item = &'a EndpointSlice>) -> u
     ready.collect::<BTreeSet<_>>().len() as u64
 }
 
-/// An Ingress is healthy by its own status when a node answers for it and its certificates are
-/// usable.
+/// An Ingress is healthy by its own status when a node serves it and its certificates are usable.
 pub(crate) fn of_ingress(ingress: &Ingress) -> Health {
     let balancer = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     let addresses = balancer.and_then(|b| b.ingress.as_deref()).unwrap_or_default();
@@ -82,7 +81,7 @@ pub(crate) fn of_ingress(ingress: &Ingress) -> Health {
         return Health::fault(reason, &sentence.unwrap_or_default());
     }
     if addresses.is_empty() {
-        return Health::fault("NoAddress", "no node answers for it");
+        return Health::fault("NoAddress", "not served by any node");
     }
     Health::healthy("Answers")
 }

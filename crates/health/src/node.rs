@@ -6,7 +6,7 @@ use crate::value::Health;
 
 /// The conditions under which a node evicts pods and takes no new ones, and what is running out.
 const PRESSURES: [(&str, &str); 3] =
-    [("DiskPressure", "disk space"), ("MemoryPressure", "memory"), ("PIDPressure", "process ids")];
+    [("DiskPressure", "disk space"), ("MemoryPressure", "memory"), ("PIDPressure", "process IDs")];
 
 fn condition<'a>(node: &'a Node, kind: &str) -> Option<&'a NodeCondition> {
     node.status.as_ref()?.conditions.iter().flatten().find(|c| c.type_ == kind)
@@ -31,7 +31,7 @@ pub(crate) fn of_status(node: &Node) -> Health {
     }
     match pressures(node).next() {
         Some((kind, resource)) => {
-            let message = format!("the node is low on {resource} and evicts pods");
+            let message = format!("the node is low on {resource} and is evicting pods");
             Health { ready: 1, ..Health::fault(kind, &message) }
         }
         None => Health::healthy("Ready"),

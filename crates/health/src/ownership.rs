@@ -30,7 +30,7 @@ fn unsorted_pods<'a>(view: &'a View, object: &'a Object) -> Vec<&'a Object> {
     owners.flat_map(|owner| view.owned_by(owner.uid())).filter(|o| o.key().is::<Pod>()).collect()
 }
 
-/// The object that controls this object, if the view holds it.
+/// The object that controls this object, if it is in the view.
 pub fn controller<'a>(view: &'a View, object: &Object) -> Option<&'a Object> {
     let owner = object.controller()?;
     let found = view.object(&Key::new(owner.kind.clone(), &object.key().namespace, &owner.name))?;

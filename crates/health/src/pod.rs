@@ -9,7 +9,7 @@ pub fn phase(pod: &Pod) -> &str {
     pod.status.as_ref().and_then(|s| s.phase.as_deref()).unwrap_or("Pending")
 }
 
-/// Whether every container has ended and none starts again.
+/// Whether every container has terminated and none will restart.
 pub fn is_over(pod: &Pod) -> bool {
     matches!(phase(pod), "Succeeded" | "Failed")
 }
@@ -66,8 +66,8 @@ pub fn pod_state(pod: &Pod) -> (String, String) {
     (phase, unscheduled.unwrap_or_default())
 }
 
-/// Like [`pod_state`], in words that stay the same while nothing changes: a crash loop is one
-/// state, whatever its back-off.
+/// Like [`pod_state`], but stable while nothing changes: a crash loop is one state, regardless of
+/// its back-off.
 pub fn lasting_state(pod: &Pod) -> (String, String) {
     let status = pod.status.clone().unwrap_or_default();
     let deleted = pod.metadata.deletion_timestamp.is_some();

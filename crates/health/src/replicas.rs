@@ -13,8 +13,8 @@ use model::{Object, Timestamp};
 
 use crate::value::{Health, Shortfall, WAITING, count, progress};
 
-/// The type of the condition that records since when a workload has had too few available pods.
-/// The pods cannot say that, because they are replaced or missing.
+/// The type of the condition that records since when a workload has had too few available pods. The
+/// pods cannot record that, because they are replaced or missing.
 pub const UNAVAILABLE: &str = "Unavailable";
 
 const DEADLINE_EXCEEDED: &str = "ProgressDeadlineExceeded";
@@ -67,7 +67,7 @@ pub(crate) struct Replicas {
     /// The reason why the workload waits for others.
     waiting: Option<String>,
     unavailable_since: Option<Timestamp>,
-    /// The condition that says why the rollout makes no progress, or why pods are refused.
+    /// The condition that explains why the rollout is not progressing, or why pods are rejected.
     obstacle: Option<Box<Condition>>,
 }
 
@@ -207,7 +207,7 @@ impl Replicas {
     /// that does not run.
     pub(crate) fn shortfall(&self, cause: impl FnOnce() -> Option<String>) -> Option<Shortfall> {
         let shortfall = if !self.is_observed {
-            Shortfall::in_progress("waiting for the controller to see the last change")
+            Shortfall::in_progress("waiting for the controller to observe the latest change")
         } else if let Some(message) = &self.waiting {
             Shortfall::waiting(message)
         } else {
@@ -221,7 +221,8 @@ impl Replicas {
         Some(Shortfall { unavailable_since, ..shortfall })
     }
 
-    /// The counts decide: a server of an earlier release leaves the condition as it finds it.
+    /// The replica counts take precedence: a server of an earlier release does not update the
+    /// condition.
     fn is_unavailable(&self) -> bool {
         self.unavailable_since.is_some() && self.available < self.desired
     }
@@ -231,17 +232,18 @@ impl Replicas {
         // A pod that is missing or being deleted has no version: that is an outage, not an update.
         let is_updating = self.is_rolled && !(self.is_unavailable() && available <= updated);
         let text = if is_updating && updated < renewed {
-            format!("{updated} of {renewed} pods are of this version")
+            format!("{updated} of {renewed} pods are updated")
         } else if is_updating && all > updated && !self.is_partial {
-            // Old pods stay because a new one is not ready, so its cause says all.
+            // Old pods remain because a new one is not ready, so that pod's cause is the full
+            // explanation.
             return Some(cause().unwrap_or_else(|| match all - updated {
-                1 => "1 pod of an earlier version is still there".to_owned(),
-                old => format!("{old} pods of an earlier version are still there"),
+                1 => "1 old pod is pending termination".to_owned(),
+                old => format!("{old} old pods are pending termination"),
             }));
         } else if available < desired {
             format!("{available} of {desired} pods are available")
         } else if !self.is_rolled && all > desired {
-            format!("{all} pods are there, and {desired} should be")
+            format!("{all} pods exist, {desired} desired")
         } else {
             return None;
         };

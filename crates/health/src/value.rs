@@ -49,7 +49,7 @@ impl Health {
 /// (github.com/kubernetes-sigs/cli-utils, pkg/kstatus).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortfall {
-    /// Whether the workload will not become ready by itself.
+    /// Whether the workload will not become ready without intervention.
     pub failed: bool,
     /// The state of the rollout in one word: `InProgress`, [`WAITING`], or the reason of a failure.
     pub reason: String,
@@ -60,13 +60,13 @@ pub struct Shortfall {
 }
 
 impl Shortfall {
-    /// A shortfall that may end by itself.
+    /// A shortfall that may resolve on its own.
     pub fn in_progress(text: impl Into<String>) -> Self {
         let (reason, text) = ("InProgress".to_owned(), text.into());
         Self { failed: false, reason, text, unavailable_since: None }
     }
 
-    /// A shortfall that does not end by itself.
+    /// A shortfall that will not resolve on its own.
     pub fn failure(reason: impl Into<String>, text: impl Into<String>) -> Self {
         Self { failed: true, reason: reason.into(), ..Self::in_progress(text) }
     }

@@ -27,7 +27,7 @@ pub struct ExternalHost {
     pub name: Arc<str>,
     /// Its port.
     pub port: u16,
-    /// The addresses of pods and Services, at which NetworkPolicies would not hold for the proxy.
+    /// The addresses of pods and Services, for which the proxy would bypass NetworkPolicies.
     cluster: Arc<[Network]>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Destination {
     pub(super) external: Option<ExternalHost>,
 }
 
-/// The Services that Ingresses name, with their EndpointSlices.
+/// The Services that Ingresses reference, with their EndpointSlices.
 pub(super) struct Backends<'a> {
     objects: &'a Objects,
     slices: BTreeMap<(&'a str, &'a str), Vec<&'a EndpointSlice>>,

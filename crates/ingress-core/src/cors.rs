@@ -6,9 +6,9 @@ use super::request::Request;
 
 type Headers = Vec<(&'static str, String)>;
 
-/// The headers by the annotations of an Ingress; none for an origin that is not allowed. As in
-/// ingress-nginx, `*` is sent as it is, so that browsers keep answers to requests with cookies from
-/// other sites. A wildcard in an origin stands for one label.
+/// The headers for the annotations of an Ingress; none for an origin that is not allowed. As in
+/// ingress-nginx, `*` is sent as is, so that browsers hide responses to requests with cookies from
+/// other sites. A wildcard in an origin matches one label.
 pub(super) fn of_ingress(cors: &Cors, request: &Request<'_>) -> Headers {
     let origin = if cors.origins.iter().any(|allowed| allowed == "*") {
         Some("*")

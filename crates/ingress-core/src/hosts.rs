@@ -22,8 +22,8 @@ pub(super) struct Host {
     canaries: Vec<(PathRule, Arc<Route>)>,
     /// The route for requests that match none of the paths.
     rest: Option<Arc<Route>>,
-    /// The first rule for the certificates of clients. As in ingress-nginx, it also holds for the
-    /// Ingresses of the host that have none.
+    /// The first client certificate rule. As in ingress-nginx, it also applies to the host's
+    /// Ingresses that have none.
     client: Option<Arc<ClientRule>>,
     /// The namespaces with a rule for the whole host that cannot be enforced.
     closed: BTreeSet<String>,
@@ -35,7 +35,7 @@ pub(super) struct Match<'a> {
     host: &'a Host,
     /// `None` if the request matched none of the paths.
     rule: Option<&'a PathRule>,
-    /// How exact the host is.
+    /// How specific the host is.
     pub(super) precision: usize,
 }
 
@@ -84,7 +84,7 @@ impl Hosts {
         }
     }
 
-    /// The route of the longest matching path, from the most exact host that has one; without a
+    /// The route of the longest matching path, from the most specific host that has one; without a
     /// matching path, the route for all other requests.
     pub(super) fn find(
         &self,
@@ -109,7 +109,7 @@ impl Hosts {
         by_path.or_else(rest)
     }
 
-    /// Whether the most exact host for a name has a rule for the certificates of clients.
+    /// Whether the most specific host for a name has a rule for the certificates of clients.
     pub(super) fn has_client_rule(&self, name: &str) -> bool {
         let host = candidates(name).find_map(|name| self.0.get(&name));
         host.is_some_and(|host| host.client.is_some())
@@ -139,15 +139,17 @@ impl Host {
     }
 }
 
-/// The keys under which the entries for a host are stored, the most exact first. A wildcard stands
-/// for one label (kubernetes.io/docs/concepts/services-networking/ingress/#hostname-wildcards).
+/// The keys under which the entries for a host are stored, the most specific first. A wildcard
+/// stands for one label
+/// (kubernetes.io/docs/concepts/services-networking/ingress/#hostname-wildcards).
 pub(super) fn candidates(name: &str) -> impl Iterator<Item = String> {
     let wildcard = name.split_once('.').map(|(_, domain)| format!("*.{domain}"));
     let own = (!name.is_empty()).then(|| name.to_owned());
     own.into_iter().chain(wildcard).chain([String::new()])
 }
 
-/// How exact a host is: `a.example.com` more than `*.example.com`, and 0 for the key of every host.
+/// How specific a host is: `a.example.com` more than `*.example.com`, and 0 for the key of every
+/// host.
 pub(super) fn precision(host: &str) -> usize {
     if host.starts_with('*') || host.is_empty() { host.len() } else { usize::MAX }
 }

@@ -1,9 +1,9 @@
 //! The routes of Ingresses and Gateways.
 //!
 //! In: the cluster's Ingresses, IngressClasses, Services and EndpointSlices, and the Secrets that
-//! Ingresses name. Out: [`Routes`], which decide how each request is handled ([`Decision`]).
-//! The crate `ingress` carries the requests; this module never opens a socket. Routes never change:
-//! requests can use the old routes while newer ones are computed.
+//! Ingresses reference. Out: [`Routes`], which decide how each request is handled ([`Decision`]).
+//! The crate `ingress` proxies the requests; this module never opens a socket. Routes are
+//! immutable: requests can use the old routes while newer ones are computed.
 
 mod backends;
 mod cors;
@@ -32,7 +32,7 @@ use k8s_openapi::api::{
     networking::v1::{Ingress, IngressBackend, IngressClass, IngressRule},
 };
 use kinds::{
-    AuthUrl, ClientAuth, HostOwners, PathCompiler, acme_answers, is_own_ingress, tls_hosts,
+    AuthUrl, ClientAuth, HostOwners, PathCompiler, acme_responses, is_own_ingress, tls_hosts,
 };
 use model::{Key, Object, Objects};
 
@@ -67,7 +67,7 @@ pub struct Routes {
     certificates: BTreeMap<String, Certificate>,
     /// The routes of Gateways.
     gateways: Addresses,
-    /// The answers to an ACME server, by token.
+    /// The ACME challenge responses, by token.
     answers: BTreeMap<String, String>,
     /// The namespaces that may serve reserved hosts.
     owners: HostOwners,
@@ -76,7 +76,7 @@ pub struct Routes {
 impl Routes {
     /// Computes the routes from the cluster's objects; objects of other kinds are ignored.
     ///
-    /// If two Ingresses have the same path of the same host, the older one counts, then the first
+    /// If two Ingresses have the same host and path, the older one takes precedence, then the first
     /// by namespace and name.
     pub fn of(objects: &Objects) -> Self {
         let classes = Vec::from_iter(objects.views::<IngressClass>());
@@ -122,7 +122,7 @@ impl Routes {
     }
 
     /// The certificate for a client that asks for a host: the one of an Ingress, or the one of a
-    /// Gateway if its listener has a more exact host.
+    /// Gateway if its listener has a more specific host.
     pub fn shown_certificate(&self, host: &str) -> Option<&Certificate> {
         let own = hosts::candidates(host)
             .find_map(|name| Some((hosts::precision(&name), self.certificates.get(&name)?)));
@@ -130,7 +130,7 @@ impl Routes {
         both.rev().max_by_key(|(precision, _)| *precision).map(|(_, certificate)| certificate)
     }
 
-    /// Whether an address serves one Gateway alone.
+    /// Whether an address is dedicated to one Gateway.
     pub fn is_dedicated(&self, address: IpAddr) -> bool {
         self.gateways.dedicated.contains_key(&address)
     }
@@ -154,7 +154,7 @@ impl Routes {
 }
 
 fn answers(objects: &Objects) -> BTreeMap<String, String> {
-    let secret = objects.get(&acme_answers()).and_then(Object::view::<Secret>);
+    let secret = objects.get(&acme_responses()).and_then(Object::view::<Secret>);
     let data = secret.and_then(|secret| secret.data.clone()).unwrap_or_default().into_iter();
     data.filter_map(|(token, text)| Some((token, String::from_utf8(text.0).ok()?))).collect()
 }
@@ -178,7 +178,7 @@ fn default_backend(ingress: &Ingress) -> Option<&IngressBackend> {
     ingress.spec.as_ref()?.default_backend.as_ref()
 }
 
-/// The Services that an Ingress names.
+/// The Services that an Ingress references.
 fn service_names(ingress: &Ingress) -> impl Iterator<Item = &str> {
     let paths = rules(ingress).filter_map(|rule| rule.http.as_ref()).flat_map(|http| &http.paths);
     let backends = paths.map(|path| &path.backend).chain(default_backend(ingress));

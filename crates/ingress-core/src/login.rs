@@ -18,14 +18,14 @@ use super::md5_crypt;
 /// step doubles that.
 const COST_MAX: u32 = 12;
 
-/// Most bytes of a password, as for `htpasswd`: MD5 hashes it a thousand times.
+/// Maximum size in bytes of a password, as for `htpasswd`: MD5 hashes it a thousand times.
 const PASSWORD_BYTES_MAX: usize = 255;
 
 /// Users by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Users(BTreeMap<String, Arc<User>>);
 
-/// Whether a name and a password are right.
+/// Whether a user name and password are valid.
 pub(super) enum Admission {
     Granted,
     Denied,
@@ -46,7 +46,7 @@ impl PasswordCheck {
         &self.user.namespace
     }
 
-    /// Hashes the password. A right one is admitted at once from then on.
+    /// Hashes the password. A correct one is accepted immediately from then on.
     pub fn run(&self) {
         if bcrypt::verify(&self.password, &self.user.hash).unwrap_or(false) {
             self.user.password.0.get_or_init(|| Sha256::digest(&self.password).into());
@@ -73,7 +73,7 @@ struct User {
 #[derive(Clone, Debug, Default)]
 struct FastDigest(OnceLock<[u8; 32]>);
 
-/// The digest does not count when users are compared: it changes when a user logs in.
+/// The digest is ignored when users are compared: it changes when a user logs in.
 impl PartialEq for FastDigest {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -154,7 +154,7 @@ fn fits(hash: &str, password: &str) -> bool {
     is_same(made.as_bytes(), hash.as_bytes())
 }
 
-/// Takes as long for a wrong password as for the right one.
+/// Compares in constant time.
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len()
         && one.iter().zip(other).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0

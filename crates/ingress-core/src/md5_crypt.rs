@@ -6,7 +6,7 @@ use md5::{Digest, Md5};
 /// The number of rounds, which the hash format fixes.
 const ROUNDS: usize = 1000;
 
-/// Most bytes of the salt that are used.
+/// Maximum number of salt bytes that are used.
 const SALT_BYTES_MAX: usize = 8;
 
 const LETTERS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";

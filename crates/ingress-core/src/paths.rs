@@ -128,8 +128,8 @@ pub fn normal_path(path: &str) -> Option<Cow<'_, str>> {
             element => elements.push(element),
         }
     }
-    let is_folder = ["/", "/.", "/.."].iter().any(|end| decoded.ends_with(end));
-    let end = if is_folder && !elements.is_empty() { "/" } else { "" };
+    let is_directory_volume = ["/", "/.", "/.."].iter().any(|end| decoded.ends_with(end));
+    let end = if is_directory_volume && !elements.is_empty() { "/" } else { "" };
     Some(Cow::Owned(format!("/{}{end}", elements.join("/"))))
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kinds::ClientAuth;
 use regex::bytes::Captures;
 
-/// Most bytes of a text after its variables are replaced; no server takes a longer address.
+/// Maximum size of a text after variable expansion; no server accepts a longer URL.
 const EXPANSION_BYTES_MAX: usize = 32 << 10;
 
 /// The parts of a request that decide how the request is handled.
@@ -30,8 +30,8 @@ pub struct Request<'a> {
     pub destination: IpAddr,
     /// The port to which the client connected.
     pub port: u16,
-    /// The same port in the numbers of Gateways: 80 and 443 stand for the node's ports for
-    /// Ingresses, whatever their numbers are.
+    /// The same port as Gateways number it: 80 and 443 stand for the node's Ingress ports, whatever
+    /// their actual numbers are.
     pub listener: u16,
     /// Returns the value of a header, by its name in lower case.
     pub header: &'a dyn Fn(&str) -> Option<&'a str>,
@@ -43,7 +43,7 @@ pub struct Request<'a> {
     pub random: u32,
 }
 
-/// The certificates that the clients of a host must show.
+/// The certificates that the clients of a host must present.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientRule {
     /// The annotations of the Ingress.
@@ -57,17 +57,17 @@ pub struct ClientRule {
 /// The result of checking a client's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertificateState {
-    /// The connection was opened for a host that asks for none.
+    /// The connection was opened for a host that requests no certificate.
     NotRequested,
-    /// The client showed none.
+    /// The client presented no certificate.
     Absent,
-    /// None of the authorities vouches for it.
+    /// The certificate is not trusted by any of the CAs.
     Invalid,
-    /// One of the authorities vouches for it.
+    /// The certificate is trusted by one of the CAs.
     Valid,
 }
 
-/// The part of an address that a text is put into.
+/// The part of a URL that a text is inserted into.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     Path,

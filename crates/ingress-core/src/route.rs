@@ -20,14 +20,14 @@ pub struct Route {
     pub service: String,
     /// The protocol of the endpoints.
     pub protocol: BackendProtocol,
-    /// The endpoints that may answer: the ready ones or, if none is ready, those that still serve
-    /// while they end. Sorted by address.
+    /// The usable endpoints: the ready ones or, if none is ready, those that still serve while they
+    /// terminate. Sorted by address.
     pub endpoints: Vec<SocketAddr>,
     /// The settings for the requests.
     pub settings: Arc<IngressSettings>,
     /// The users that may log in, if the settings ask for a login.
     pub users: Arc<Users>,
-    /// The server that answers in place of endpoints.
+    /// The external server that is used instead of endpoints.
     pub external: Option<ExternalHost>,
     /// The certificates that clients must show.
     pub client: Option<Arc<ClientRule>>,
@@ -36,7 +36,7 @@ pub struct Route {
 }
 
 impl Route {
-    /// A route without users, rules for certificates, and a service for authentication.
+    /// A route without users, client certificate rules or an authentication service.
     pub(crate) fn new(
         ingress: &Key,
         service: &str,

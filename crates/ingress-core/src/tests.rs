@@ -309,7 +309,7 @@ proptest! {
         prop_assert_eq!(found, longest.map(|length| format!("s{length}")));
     }
 
-    /// A normal path has no `..` left that would lead to another folder.
+    /// A normal path has no `..` left that would lead to another directory.
     #[test]
     fn normalized_path_has_no_dot_dot_segments(path in "/[a./%2e]{0,12}") {
         if let Some(normal) = normal_path(&path) {

@@ -1,4 +1,4 @@
-//! The TLS Secrets that Ingresses and Gateways name.
+//! The TLS Secrets that Ingresses and Gateways reference.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,8 @@ pub struct TlsReference<'a> {
     /// The Secret.
     pub secret: &'a Object,
     /// The object that gets the events about the Secret: the Ingress or Gateway, or the Secret
-    /// itself if it is in another namespace, whose contents are not for the Gateway's readers.
+    /// itself if it is in another namespace, because the Gateway's readers must not learn about its
+    /// contents.
     pub regarding: &'a Object,
 }
 

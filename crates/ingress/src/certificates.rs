@@ -74,7 +74,7 @@ pub(super) fn read(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, rustls
             Err(error) => Arc::new(OpensslKey::read(&key).ok_or(error)?),
         };
     let certified = CertifiedKey::new(chain.map_err(broken)?, key);
-    // The comparison of rustls refuses X.509 version 1.
+    // The comparison in rustls rejects X.509 version 1.
     let (_, leaf) = x509_parser::parse_x509_certificate(certified.end_entity_cert()?)
         .map_err(|_| CertificateError::BadEncoding)?;
     if certified.key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
@@ -83,8 +83,8 @@ pub(super) fn read(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, rustls
     Ok(Arc::new(certified))
 }
 
-/// Gives each client the certificate of the host that the client names, or else the proxy's own
-/// certificate, which no client trusts.
+/// Serves each client the certificate of the requested host, or else the proxy's own certificate,
+/// which no client trusts.
 #[derive(Clone)]
 pub(super) struct Certificates {
     /// The dedicated address of the Gateway whose certificates are shown.
@@ -108,7 +108,7 @@ impl Certificates {
     }
 }
 
-/// The two configurations of TLS, of which the host that a client names selects one.
+/// The two TLS configurations; the requested host selects one.
 pub(super) struct Tls {
     certificates: Arc<Certificates>,
     plain: Arc<ServerConfig>,

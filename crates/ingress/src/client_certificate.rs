@@ -1,8 +1,8 @@
-//! Checks the certificates of clients.
+//! Verifies client certificates.
 //!
-//! The handshake proves only that a client has the key of its certificate. Whether an authority
-//! vouches for it is decided for each request, because one connection may carry requests for
-//! Ingresses with different authorities.
+//! The handshake proves only that a client has the key of its certificate. Whether a CA trusts it
+//! is checked for each request, because one connection may carry requests for Ingresses with
+//! different CAs.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -29,7 +29,7 @@ use x509_parser::{
 
 use crate::version_1;
 
-/// The headers with which pods are told of a certificate, as by ingress-nginx.
+/// The headers that describe the client certificate to pods, as in ingress-nginx.
 pub(crate) const HEADERS: [&str; 4] =
     ["ssl-client-verify", "ssl-client-subject-dn", "ssl-client-issuer-dn", "ssl-client-cert"];
 

@@ -1,4 +1,4 @@
-//! Counts requests and the time until their answers.
+//! Counts requests and the time until their responses.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,8 +8,8 @@ use model::Key;
 
 use super::workers::Shards;
 
-/// Most series of a worker; requests of further series are not counted. A cluster with many
-/// Ingresses has some thousands, because each Ingress has a few statuses.
+/// Maximum number of series of a worker; requests of further series are not counted. A cluster with
+/// many Ingresses has some thousands, because each Ingress has a few statuses.
 const SERIES_MAX: usize = 16_384;
 
 /// The properties of requests that are counted together.
@@ -22,7 +22,7 @@ pub struct Series {
     pub ingress: String,
     /// The Service to which the route leads.
     pub service: String,
-    /// The HTTP status of the answer.
+    /// The HTTP status of the response.
     pub status: u16,
 }
 
@@ -33,7 +33,7 @@ fn name(of: &Key) -> String {
     }
 }
 
-/// The number of requests, and the total time until their answers began.
+/// The number of requests, and the total time until their responses began.
 type Count = (u64, Duration);
 
 /// Requests by status.
@@ -109,7 +109,7 @@ impl Counts {
         }
     }
 
-    /// The number of requests of each series, and the total time until their answers began.
+    /// The number of requests of each series, and the total time until their responses began.
     pub fn all(&self) -> Vec<(Series, u64, Duration)> {
         let mut sums: BTreeMap<Series, Count> = BTreeMap::new();
         for table in self.0.each() {

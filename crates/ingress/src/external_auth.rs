@@ -1,4 +1,4 @@
-//! Builds the request to a service for authentication, and interprets its answer.
+//! Builds the request to an authentication service, and interprets its response.
 
 use hyper::{
     HeaderMap, StatusCode,
@@ -6,8 +6,8 @@ use hyper::{
 };
 use ingress_core::{AuthRequest, ExternalAuth};
 
-/// Headers by which services learn the request that they judge from other proxies. A client must
-/// not describe its request itself.
+/// Headers with which other proxies describe the original request to an authentication service. A
+/// client must not set them itself.
 const DESCRIPTIONS: [&str; 5] = [
     "x-forwarded-method",
     "x-forwarded-uri",
@@ -49,8 +49,8 @@ pub(crate) fn headers(for_pod: &HeaderMap, request: &AuthRequest) -> Option<Head
     Some(headers)
 }
 
-/// The decision in an answer, as nginx's `auth_request` reads it: 2xx allows, 401 and 403 deny, and
-/// any other status is an error.
+/// The decision in a response, as nginx's `auth_request` reads it: 2xx allows, 401 and 403 deny,
+/// and any other status is an error.
 pub(crate) fn verdict(
     status: StatusCode,
     answer: &HeaderMap,

@@ -1,4 +1,4 @@
-//! Removes, adds and changes the headers of forwarded requests and answers.
+//! Removes, adds and changes the headers of forwarded requests and responses.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -8,7 +8,7 @@ use hyper::{
 };
 use ingress_core::{Header, HeaderChanges};
 
-/// Headers for one connection only (RFC 9110, 7.6.1), and `Expect`, which the proxy answers itself.
+/// Hop-by-hop headers (RFC 9110, 7.6.1), and `Expect`, which the proxy handles itself.
 static BETWEEN_NEIGHBOURS: [HeaderName; 8] = [
     CONNECTION,
     TE,
@@ -35,7 +35,7 @@ fn names(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     lists.flat_map(|text| text.split(',').map(str::trim))
 }
 
-/// Removes the headers for one connection only.
+/// Removes the hop-by-hop headers.
 pub(super) fn strip(headers: &mut HeaderMap) {
     if !headers.keys().any(|name| BETWEEN_NEIGHBOURS.contains(name)) {
         return;
@@ -46,7 +46,7 @@ pub(super) fn strip(headers: &mut HeaderMap) {
     for name in BETWEEN_NEIGHBOURS.iter().chain(&named) {
         headers.remove(name);
     }
-    // gRPC refuses requests without this header.
+    // gRPC rejects requests without this header.
     if has_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
@@ -62,14 +62,14 @@ const FORWARDED: [&str; 6] = [
     "x-real-ip",
 ];
 
-/// The client of a request, as pods are told of it.
+/// The client of a request, as it is reported to pods.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     pub(super) address: IpAddr,
     /// The port to which it connected.
     pub(super) port: u16,
     pub(super) is_tls: bool,
-    /// The host that it named, if a proxy before this one says so.
+    /// The host that it requested, if a proxy in front of this one reports it.
     host: Option<HeaderValue>,
     /// The address and the port as text, written once for each connection.
     texts: [HeaderValue; 2],
@@ -82,8 +82,8 @@ impl Client {
         Self { address, port, is_tls, host: None, texts }
     }
 
-    /// The client that this one, a trusted proxy, names in its headers. Each proxy appends the
-    /// address of its peer, so the last address that is not trusted is the first that may lie.
+    /// The client that this one, a trusted proxy, reports in its headers. Each proxy appends the
+    /// address of its peer, so the last untrusted address is the first hop that could forge them.
     pub(super) fn behind(&self, headers: &HeaderMap, trusts: impl Fn(IpAddr) -> bool) -> Self {
         let list = |name: &str| {
             let lines = headers.get_all(name).into_iter().rev();
@@ -123,8 +123,8 @@ pub(super) fn remove(headers: &mut HeaderMap, names: &[impl AsRef<str>]) {
     }
 }
 
-/// Makes a client's headers the headers of the request to a pod. The headers about the client are
-/// replaced, because the client may have forged them.
+/// Converts a client's headers into the headers of the request to a pod. The headers about the
+/// client are replaced, because the client may have forged them.
 pub(super) fn prepare(headers: &mut HeaderMap, host: &HeaderValue, client: &Client) {
     strip(headers);
     // CGI would make it the variable HTTP_PROXY.
@@ -152,7 +152,7 @@ pub(super) fn prepare(headers: &mut HeaderMap, host: &HeaderValue, client: &Clie
     headers.insert(HOST, host.clone());
 }
 
-/// Sets, adds and removes headers as the filters of a route say.
+/// Sets, adds and removes headers as the filters of a route specify.
 pub(super) fn change(headers: &mut HeaderMap, changes: &[HeaderChanges]) {
     let parsed = |header: &Header| {
         let value = HeaderValue::from_str(&header.value).ok()?;

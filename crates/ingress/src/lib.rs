@@ -2,7 +2,7 @@
 //! routes.
 //!
 //! In: [`Routes`]; new routes apply to new requests only. Out: a [`Report`] about the proxy's
-//! ports. The agent starts one proxy. Never here: a request to a server, or a decision;
+//! ports. The agent starts one proxy. Not here: a request to a server, or a decision;
 //! `ingress_core` says where a request goes.
 //!
 //! | file | what it does |
@@ -71,7 +71,7 @@ pub use options::Options;
 pub use pod_tls::pod_connector;
 pub use tls_warnings::TlsWarnings;
 
-/// The ports for Ingresses, by their numbers in Gateways.
+/// The Ingress ports, as Gateways number them.
 const HTTP: u16 = 80;
 const HTTPS: u16 = 443;
 
@@ -92,7 +92,7 @@ pub enum PortState {
     Closed,
     /// The proxy listens at this address.
     Open(SocketAddr),
-    /// The proxy could not listen, for this reason, and tries again. Usually another program uses
+    /// The proxy could not listen, for this reason, and tries again. Usually another process uses
     /// the port.
     Taken(String),
 }
@@ -112,12 +112,16 @@ impl Report {
         self.http != PortState::Closed && self.https != PortState::Closed
     }
 
-    /// Whether both ports are open, with one word and one sentence about their state.
+    /// Whether both ports are open, with a condition reason and message for their state.
     pub fn words(&self) -> (bool, &'static str, String) {
         match (&self.http, &self.https) {
             (PortState::Open(http), PortState::Open(https)) => {
                 let (http, https) = (http.port(), https.port());
-                (true, "Answers", format!("answers at port {http}, and with TLS at port {https}"))
+                (
+                    true,
+                    "Answers",
+                    format!("listening on port {http} (HTTP) and port {https} (HTTPS)"),
+                )
             }
             (PortState::Taken(why), PortState::Taken(other)) => {
                 (false, "PortTaken", format!("{why}; {other}"))
@@ -125,7 +129,7 @@ impl Report {
             (PortState::Taken(why), _) | (_, PortState::Taken(why)) => {
                 (false, "PortTaken", why.clone())
             }
-            _ => (false, "Starting", "no port was tried yet".to_owned()),
+            _ => (false, "Starting", "not listening yet".to_owned()),
         }
     }
 }
@@ -133,11 +137,11 @@ impl Report {
 /// The reason why the proxy could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The proxy's own certificate could not be made.
+    /// The proxy's own certificate could not be created.
     #[error(transparent)]
     Trust(#[from] pki::Error),
-    /// The system gave no more threads.
-    #[error("start the threads of the Ingress proxy")]
+    /// The system could not start more threads.
+    #[error("cannot start the Ingress proxy threads")]
     Threads(#[from] io::Error),
 }
 
@@ -248,7 +252,7 @@ fn beside(at: SocketAddr) -> Option<SocketAddr> {
 }
 
 impl Ingress {
-    /// Starts to listen at these addresses. An address that another program uses is tried again
+    /// Starts to listen at these addresses. An address that another process uses is tried again
     /// later, and does not prevent the start.
     pub fn start(
         at: Addresses,
@@ -276,8 +280,8 @@ impl Ingress {
         Ok(Self { table, counts, report, tasks, ports })
     }
 
-    /// Sets the ranges of all pods, each with the address from which the proxy calls them. With a
-    /// range of IPv6, the proxy also answers at the node's IPv6 addresses.
+    /// Sets the ranges of all pods, each with the source address that the proxy uses for them. With
+    /// an IPv6 range, the proxy also listens on the node's IPv6 addresses.
     pub fn call_pods_from(&self, sources: Vec<(Cidr<IpAddr>, IpAddr)>) {
         if sources.iter().any(|(_, own)| own.is_ipv6()) {
             self.ports.open_ipv6(&self.tasks);
@@ -309,7 +313,7 @@ impl Ingress {
         self.report.clone()
     }
 
-    /// After the stop, waits until unfinished requests are answered or their time is over.
+    /// After the stop, waits until requests in flight finish or time out.
     pub async fn stopped(self) {
         self.tasks.wait().await;
     }

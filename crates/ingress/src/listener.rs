@@ -30,33 +30,34 @@ use super::{
 };
 use crate::{stream::Duplex, task::InlineTask};
 
-/// The time between two attempts to listen at an address that another program uses.
+/// The time between two attempts to listen at an address that another process uses.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Most connections at one address; more wait in the kernel's queue. Each connection needs some 20
-/// KiB.
+/// Maximum number of connections at one address; more wait in the kernel's queue. Each connection
+/// needs some 20 KiB.
 const CONNECTIONS_MAX: usize = 16_384;
 
-/// Longest time for a client's TLS handshake, or without TLS until its first bytes.
+/// Maximum time for a client's TLS handshake, or without TLS until its first bytes.
 const GREETING_MAX: Duration = Duration::from_secs(10);
 
-/// Longest time for the headers of a request, and longest time between two requests on a connection
-/// (nginx has 60 s and 75 s).
+/// Maximum time for the headers of a request, and between two requests on a connection (nginx has
+/// 60 s and 75 s).
 const HEAD_MAX: Duration = Duration::from_secs(75);
 
-/// The time between two pings to a client of HTTP/2, and the longest wait for an answer.
+/// The time between two pings to a client of HTTP/2, and the longest wait for a response.
 const PING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(20));
 
-/// Most requests at once on one connection of HTTP/2 (nginx has 128).
+/// Maximum number of concurrent requests on one HTTP/2 connection (nginx has 128).
 const STREAMS_MAX: u32 = 128;
 
-/// Most bytes of the headers of a request over HTTP/2; tokens in cookies exceed the usual 16 KiB.
+/// Maximum size in bytes of the headers of a request over HTTP/2; tokens in cookies exceed the
+/// usual 16 KiB.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 
-/// Longest time for unfinished requests after the agent has been told to stop.
+/// Maximum time for unfinished requests after the agent has been told to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
-/// Most connections that wait in the kernel's queue.
+/// Maximum number of connections that wait in the kernel's queue.
 const BACKLOG: u32 = 1024;
 
 /// The first bytes of an HTTP/2 connection without TLS.
@@ -64,7 +65,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0";
 
 pub(super) struct Listener {
     pub(super) at: SocketAddr,
-    /// Whether another listener has the clients of IPv4 at the same port.
+    /// Whether another listener serves IPv4 clients on the same port.
     pub(super) is_beside: bool,
     /// The number of the port in Gateways.
     pub(super) number: u16,
@@ -76,7 +77,7 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    /// Answers requests until the agent stops; `tell` gets each new state of the port.
+    /// Serves requests until the agent stops; `tell` gets each new state of the port.
     pub(super) async fn run(self, tell: impl Fn(PortState)) {
         let Some(listener) = self.bind(&tell).await else { return };
         let at = listener.local_addr().unwrap_or(self.at);
@@ -155,15 +156,15 @@ impl Listener {
     }
 }
 
-/// Answers the requests on a connection; after `stop`, only those that are under way.
+/// Serves the requests on a connection; after `stop`, only those in flight.
 async fn serve(
     stream: Box<dyn Duplex>,
     is_http2: bool,
     ends: (Arc<Forwarder>, Caller),
     stop: CancellationToken,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    // Requests write nothing here that other workers share: neither the count of the forwarder's
-    // owners, nor the lock that each look at `stop` takes.
+    // Requests write nothing here that other workers share: neither the forwarder's reference
+    // count, nor the lock that each poll of `stop` takes.
     let (ends, mut stop) = (Arc::new(ends), InlineTask::new(stop.cancelled_owned()));
     let answer = service_fn(move |request: Request<Incoming>| {
         let ends = ends.clone();

@@ -1,4 +1,4 @@
-//! Signs TLS handshakes by OpenSSL, with keys that ring refuses: ECDSA P-521, and RSA with a small
+//! Signs TLS handshakes by OpenSSL, with keys that ring rejects: ECDSA P-521, and RSA with a small
 //! exponent or an unusual size.
 
 use std::ops::RangeInclusive;
@@ -19,7 +19,7 @@ use rustls::{
 };
 
 /// The sizes of an RSA modulus in bytes. Smaller keys are weak, and larger ones let a single host
-/// use up the proxy's processor time.
+/// use up the proxy's CPU time.
 const RSA_BYTES: RangeInclusive<usize> = 256..=512;
 
 /// A private key. `Debug` does not show it.

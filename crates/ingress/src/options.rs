@@ -7,7 +7,7 @@ use ingress_core::Network;
 /// How the proxy treats all its clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// The load balancers whose statements about clients are believed.
+    /// The load balancers that are trusted to report client information.
     pub trusted_proxies: Vec<Network>,
     /// Whether they begin each connection with a header of the PROXY protocol.
     pub proxy_protocol: bool,

@@ -9,10 +9,10 @@ use std::{
 use ingress_core::PasswordCheck;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
-/// Most hashes that are computed at once.
+/// Maximum number of hashes that are computed concurrently.
 const THREADS_MAX: usize = 2;
 
-/// Longest time that a request waits for its turn.
+/// Maximum time that a request waits for its turn.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Runs the checks of passwords. Each namespace runs one at a time, so that guesses at one site

@@ -35,18 +35,18 @@ use super::{
 };
 use crate::{pod_connector, stream::Duplex, task::InlineTask};
 
-/// Longest time that an unused connection is kept. Servers close theirs after 2 s (gunicorn), 5 s
+/// Maximum time that an unused connection is kept. Servers close theirs after 2 s (gunicorn), 5 s
 /// (Node.js) or later. A request at that moment would be lost, so the proxy closes the connection
 /// first.
 const IDLE_MAX: Duration = Duration::from_millis(1500);
 
-/// Most unused connections of each worker to each endpoint.
+/// Maximum number of unused connections of each worker to each endpoint.
 const IDLE_COUNT_MAX: usize = 64;
 
 /// Time for which an endpoint that could not be reached is tried last.
 const SHUNNED: Duration = Duration::from_secs(10);
 
-/// A server, and how to speak to it.
+/// A server, and its protocol.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Endpoint {
     pub(super) at: SocketAddr,
@@ -58,15 +58,15 @@ pub(super) struct Endpoint {
 /// A connection for requests.
 struct Connection {
     sender: Sender,
-    /// Rings when a request may be without progress for too long. The alarm belongs to the
-    /// connection, because a new timer for each request costs more than a timer that rings early.
+    /// Fires when a request may have stalled. The timer belongs to the connection, because a new
+    /// timer for each request costs more than a timer that fires early.
     alarm: Pin<Box<Sleep>>,
 }
 
 enum Sender {
-    /// For one request at a time. The task that waits for the answer also reads and writes.
+    /// For one request at a time. The task that waits for the response also reads and writes.
     Http1 { requests: http1::SendRequest<FromClient>, work: InlineTask },
-    /// For many requests at a time; a task of its own reads and writes.
+    /// For many requests at a time; a dedicated task reads and writes.
     Http2(http2::SendRequest<FromClient>),
 }
 
@@ -108,7 +108,7 @@ pub(super) struct Lease {
     pub(super) is_used: bool,
 }
 
-/// The result of a request. An error has the request if no part of it was sent.
+/// The result of a request. An error contains the request if no part of it was sent.
 type SendResult = Result<Response<Incoming>, TrySendError<Request<FromClient>>>;
 
 impl Lease {
@@ -134,7 +134,7 @@ impl Lease {
         }
     }
 
-    /// Reads on until `part`, the next part of the answer, is ready.
+    /// Keeps reading until `part`, the next part of the response, is ready.
     pub(super) fn poll_for<T>(
         &mut self,
         cx: &mut Context<'_>,
@@ -167,7 +167,7 @@ impl Drop for Lease {
             return;
         }
         let (shard, endpoint) = (self.shard.clone(), self.endpoint.clone());
-        // A part of the request or of the answer is still under way.
+        // A part of the request or of the response is still in flight.
         spawn(async move {
             if connection.finish().await {
                 shard.keep(endpoint, connection);
@@ -225,7 +225,7 @@ impl Shard<Connections> {
 #[derive(Default)]
 pub(super) struct Pool {
     shards: Shards<Connections>,
-    /// Ranges of pods, each with the address from which they are called.
+    /// Pod ranges, each with the source address for connections to it.
     sources: Mutex<Vec<(Cidr<IpAddr>, IpAddr)>>,
     /// Created for the first endpoint with TLS.
     tls: Mutex<Option<TlsConnector>>,
@@ -255,9 +255,9 @@ impl Pool {
         if let Some(connection) = self.waiting(endpoint) {
             return Ok(lease(connection, true));
         }
-        // In a box, or each request would carry the kilobytes that a handshake needs.
+        // Boxed, or each request would carry the kilobytes that a handshake needs.
         let connected = Box::pin(timeout(connect_max, self.connect(endpoint))).await;
-        let connected = connected.unwrap_or_else(|_| Err("no answer in time".to_owned()));
+        let connected = connected.unwrap_or_else(|_| Err("connection timed out".to_owned()));
         match &connected {
             Ok(Sender::Http2(requests)) => {
                 self.connections().http2.insert(endpoint.clone(), requests.clone());
@@ -297,8 +297,8 @@ impl Pool {
         }
     }
 
-    /// Sets the ranges of all pods, each with the address from which they are called: the address
-    /// that NetworkPolicies let pass.
+    /// Sets the ranges of all pods, each with the source address for connections to it: the address
+    /// that NetworkPolicies allow.
     pub(super) fn call_pods_from(&self, sources: Vec<(Cidr<IpAddr>, IpAddr)>) {
         *self.sources.lock().unwrap_or_else(PoisonError::into_inner) = sources;
     }
@@ -310,7 +310,8 @@ impl Pool {
         };
         if let Some(own) = source {
             let socket = if at.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-            // The port is chosen with the connection, so that each endpoint can have all of them.
+            // The source port is chosen at connect time, so that the whole port range is available
+            // for each endpoint.
             setsockopt(&socket, IpBindAddressNoPort, &true)?;
             // Without a bridge for pods, the kernel chooses the address.
             if socket.bind((own, 0).into()).is_ok() {
@@ -343,10 +344,10 @@ impl Pool {
             tokio::spawn(connection);
             return Ok(Sender::Http2(sender));
         }
-        // One plain write is cheaper than a list of pieces.
+        // One plain write is cheaper than a vectored write.
         let handshake = http1::Builder::new().writev(false).handshake(io);
         let (requests, connection) = handshake.await.map_err(|e| failed(&e))?;
-        // The receiver of the answer gets the error.
+        // The receiver of the response gets the error.
         Ok(Sender::Http1 { requests, work: InlineTask::new(connection.with_upgrades().map(drop)) })
     }
 

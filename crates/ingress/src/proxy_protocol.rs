@@ -1,5 +1,5 @@
-//! Reads the header with which a load balancer names the client of a connection, in version 1 or 2
-//! (haproxy.org/download/3.0/doc/proxy-protocol.txt).
+//! Reads the PROXY protocol header, version 1 or 2, with which a load balancer reports the client
+//! of a connection (haproxy.org/download/3.0/doc/proxy-protocol.txt).
 
 use std::{
     io,
@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// The first bytes of a header of version 2.
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 
-/// Most bytes of a header of version 1.
+/// Maximum size in bytes of a header of version 1.
 const LINE_BYTES_MAX: usize = 107;
 
 /// The client of a connection.

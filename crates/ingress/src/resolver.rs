@@ -1,4 +1,4 @@
-//! Looks up the servers outside the cluster that Ingresses name.
+//! Resolves the external servers that Ingresses reference.
 
 use std::{
     collections::BTreeMap,
@@ -13,13 +13,13 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Time for which an answer is used, as in ingress-nginx.
+/// Time for which a response is used, as in ingress-nginx.
 const VALID: Duration = Duration::from_secs(30);
 
-/// Longest time for a lookup.
+/// Maximum time for a lookup.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
-/// The address at which EC2 serves the credentials of a machine over IPv6.
+/// The address at which EC2 serves the credentials of a host over IPv6.
 const METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
 
 type Answers = BTreeMap<Arc<str>, (Instant, Vec<IpAddr>)>;

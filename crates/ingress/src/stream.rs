@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 /// Time without any bytes after which a stream is closed (the kubelet's limit).
 pub const IDLE_MAX: Duration = Duration::from_secs(4 * 60 * 60);
 
-/// Most bytes of one read from a process or a port.
+/// Maximum size in bytes of one read from a process or a port.
 pub const CHUNK_BYTES: usize = 32 << 10;
 
 /// Both directions of a connection, over any transport.

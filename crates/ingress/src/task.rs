@@ -15,10 +15,10 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture, task::AtomicWaker};
 use tokio::task::coop;
 
-/// Most rounds of one poll: then other connections of the thread have their turn.
+/// Maximum number of rounds of one poll: then other connections of the thread have their turn.
 const ROUNDS_MAX: usize = 4;
 
-/// A future that is polled when it has work and somebody waits for it.
+/// A future that is polled when it has work and a caller is waiting for it.
 pub(super) struct InlineTask {
     /// `None` after its end.
     future: Option<BoxFuture<'static, ()>>,
@@ -68,8 +68,8 @@ impl InlineTask {
         self.poll_for(cx, |_, has_ended| if has_ended { Poll::Ready(()) } else { Poll::Pending })
     }
 
-    /// Runs the task until `result` is ready. Only the task, or its end, may make it so: `result`
-    /// gets a context that wakes nobody, and whether the task has ended.
+    /// Runs the task until `result` is ready. Only the task, or its completion, may make it ready:
+    /// `result` gets a context with a no-op waker, and whether the task has finished.
     pub(super) fn poll_for<T>(
         &mut self,
         cx: &Context<'_>,
@@ -82,7 +82,7 @@ impl InlineTask {
                 return found;
             }
             if !coop::has_budget_remaining() {
-                // Channels of tokio hold a ready value back now, and have woken nobody for it.
+                // tokio's channels now withhold a ready value, and have not woken any task for it.
                 break;
             }
             self.signal.user.register(cx.waker());
@@ -104,8 +104,8 @@ mod tests {
 
     use super::*;
 
-    /// Must not happen: a request waits for ever, because its task used up the runtime's budget
-    /// just when it had the answer.
+    /// Must not happen: a request waits forever, because its task used up the runtime's budget just
+    /// when it had the response.
     #[tokio::test]
     async fn inline_task_result_arrives_even_when_the_coop_budget_is_exhausted() {
         for steps in 0..300 {

@@ -12,7 +12,8 @@ use rustls::InconsistentKeys;
 
 use crate::certificates;
 
-/// Most events in one report, so that a report stays far below the size of a log entry.
+/// Maximum number of events in one report, so that a report stays far below the size of a log
+/// entry.
 const EVENTS_MAX: usize = 100;
 
 /// The warnings about the current TLS Secrets; each is reported once for each version of a Secret.
@@ -24,7 +25,7 @@ pub struct TlsWarnings {
 /// One version of a Secret.
 struct SecretVersion {
     secret: Object,
-    /// The fault, and the time from which it holds: a usable certificate expires some day.
+    /// The fault, and the time from which it applies: a usable certificate eventually expires.
     fault: TlsFault,
     from: Timestamp,
     /// The objects that get an event, by uid.
@@ -79,7 +80,7 @@ impl TlsWarnings {
     }
 }
 
-/// The fault of a Secret, and the time from which it holds.
+/// The fault of a Secret, and the time from which it applies.
 fn check(secret: &Object) -> (TlsFault, Timestamp) {
     match expiry(secret) {
         Ok(end) => (TlsFault::Expired, end),

@@ -1,5 +1,5 @@
-//! Checks client certificates of X.509 version 1, which rustls cannot read. `openssl x509 -req` of
-//! OpenSSL 3.0 makes them when it has no extension file.
+//! Verifies X.509 version 1 client certificates, which rustls cannot parse. `openssl x509 -req` of
+//! OpenSSL 3.0 creates them when it has no extension file.
 
 use openssl::{
     error::ErrorStack,
@@ -16,7 +16,7 @@ use rustls::{
 };
 use x509_parser::x509::{SubjectPublicKeyInfo, X509Version};
 
-/// OpenSSL's level that refuses SHA-1 and RSA below 2048 bits, as rustls does.
+/// OpenSSL's level that rejects SHA-1 and RSA below 2048 bits, as rustls does.
 const SECURITY_LEVEL: i32 = 2;
 
 /// The public key of a certificate of version 1; `None` for any other.
@@ -41,7 +41,7 @@ pub(crate) fn verify_tls12_signature(
         .ok_or(CertificateError::BadSignature.into())
 }
 
-/// Whether a client's certificate is valid now, and leads to one of the authorities (PEM).
+/// Whether a client's certificate is valid now, and chains to one of the CAs (PEM).
 pub(crate) fn is_valid(
     own: &CertificateDer<'_>,
     issuers: &[CertificateDer<'_>],

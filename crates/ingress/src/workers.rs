@@ -17,14 +17,14 @@ use std::{
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Most threads; a proxy with more is limited by the network.
+/// Maximum number of threads; a proxy with more is limited by the network.
 const WORKERS_MAX: usize = 16;
 
 thread_local! {
     static NUMBER: Cell<usize> = const { Cell::new(0) };
 }
 
-/// A value on cache lines of its own: processors that write to the same line wait for each other.
+/// A value on its own cache lines: CPUs that write to the same line wait for each other.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub(super) struct Shard<T>(Mutex<T>);
@@ -40,12 +40,12 @@ impl<T> Shard<T> {
 pub(super) struct Shards<T>([Arc<Shard<T>>; WORKERS_MAX]);
 
 impl<T> Shards<T> {
-    /// That of the worker that runs the caller; other threads share the first one.
+    /// The value of the worker that runs the caller; other threads share the first one.
     pub(super) fn own(&self) -> &Arc<Shard<T>> {
         &self.0[NUMBER.get()]
     }
 
-    /// One after the other.
+    /// Locks the values one after the other.
     pub(super) fn each(&self) -> impl Iterator<Item = MutexGuard<'_, T>> {
         self.0.iter().map(|shard| shard.lock())
     }
@@ -54,7 +54,7 @@ impl<T> Shards<T> {
 /// The threads; they end when the last owner is dropped.
 pub(super) struct Workers {
     runtimes: Vec<Handle>,
-    /// Counts tasks, so that the threads take turns.
+    /// Counts tasks, for round-robin over the threads.
     turn: AtomicUsize,
     _stop: DropGuard,
 }

@@ -16,14 +16,14 @@ use super::{
     meta::{field::Check, names, quantity},
 };
 
-/// The default target: per cent of the requested CPU.
+/// The default target, as a percentage of the requested CPU.
 const CPU_PERCENT: i32 = 80;
 /// Longest period of a scaling policy and longest stabilization window, in seconds, as in
 /// Kubernetes.
 const PERIOD_SECONDS_MAX: i32 = 1800;
 const WINDOW_SECONDS_MAX: i32 = 3600;
 const METRICS: [&str; 5] = ["ContainerResource", "External", "Object", "Pods", "Resource"];
-/// The annotations in which v1 keeps the fields that it lacks.
+/// The annotations in which v1 stores the fields that it does not have.
 const METRICS_ANNOTATION: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const CURRENT_ANNOTATION: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
 const CONDITIONS_ANNOTATION: &str = "autoscaling.alpha.kubernetes.io/conditions";
@@ -260,7 +260,7 @@ fn validate_amount(at: &str, target: &MetricTarget, missing: &str, check: &mut C
     }
 }
 
-/// Validates a target that is a share of the requests of pods, or an average value.
+/// Validates a target that is a percentage of the pods' requests, or an average value.
 fn validate_share(at: &str, name: &str, target: &MetricTarget, check: &mut Check) {
     if name.is_empty() {
         check.required(format!("{at}.name"), "must specify a resource name");
@@ -365,7 +365,7 @@ pub(super) fn to_stored(value: &mut Value) {
     }
 }
 
-/// Converts to v1: turns the fields that v1 lacks into annotations.
+/// Converts to v1: stores the fields that v1 does not have as annotations.
 pub(super) fn from_stored(value: &mut Value) {
     let metrics = take(&mut value["spec"], "metrics");
     let mut metrics = metrics.as_array().cloned().unwrap_or_default();

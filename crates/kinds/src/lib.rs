@@ -83,8 +83,8 @@ pub use core::{
         },
         container::of_ephemeral,
         defaults::is_same_template,
-        only_by_own_path, qos_class, refused_at,
-        waiting_reason::{Ailment, ailment, steady},
+        only_by_own_path, qos_class, rejected_at,
+        waiting_reason::{ContainerProblem, ailment, steady},
     },
     service::{ip_family, needs_cluster_ip, needs_node_ports},
     volume_source::nfs_host,
@@ -118,7 +118,7 @@ pub use networking::{
         settings::{
             AccessFault, Affinity, BackendProtocol, Canary, Cors, IngressSettings, ToHttps,
         },
-        tls::{TlsFault, TlsSecret, acme_answers, tls_hosts, tls_secret, validity},
+        tls::{TlsFault, TlsSecret, acme_responses, tls_hosts, tls_secret, validity},
     },
 };
 pub use registry::{
@@ -127,7 +127,7 @@ pub use registry::{
     info::{KindInfo, ServedAs, Strictness},
     lookup, lookup_resource, registry,
     rest::{PatchForm, Subresource},
-    unstored::{ANSWERED, ContainerMetrics, METRICS, NodeMetrics, PodMetrics, VirtualResource},
+    unstored::{ContainerMetrics, METRICS, NodeMetrics, PodMetrics, SERVED_ONLY, VirtualResource},
     unsupported::{is_kubernetes_group, known_kubernetes_kind, unsupported},
 };
 pub use scheduling::SYSTEM_PRIORITY_CLASSES;

@@ -1,4 +1,4 @@
-//! Roles and bindings: the rights of users.
+//! Roles and bindings: the permissions of users.
 
 use k8s_openapi::api::rbac::v1::{
     ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject,

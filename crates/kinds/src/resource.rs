@@ -14,11 +14,11 @@ use super::{
     meta::{field::Check, names},
 };
 
-/// Most requests of one claim, and most selectors of one request.
+/// Maximum number of requests per claim, and of selectors per request.
 const ITEMS_MAX: usize = 32;
-/// Most devices of one slice.
+/// Maximum number of devices per slice.
 const DEVICES_MAX: usize = 128;
-/// Most bytes of an expression.
+/// Maximum length of an expression, in bytes.
 const EXPRESSION_BYTES_MAX: usize = 10 << 10;
 
 impl Kind for DeviceClass {
@@ -220,7 +220,7 @@ fn validate_request(at: &str, request: &DeviceRequest, check: &mut Check) {
     }
 }
 
-/// The number of devices that a request asks for.
+/// The number of devices in a request.
 struct Amount<'a> {
     mode: Option<&'a str>,
     count: Option<i64>,

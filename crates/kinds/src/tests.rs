@@ -1,4 +1,5 @@
-//! Compares the results of this crate with recorded answers of Kubernetes 1.37.1 (`tests/oracle/`).
+//! Compares the results of this crate with recorded responses of Kubernetes 1.37.1
+//! (`tests/oracle/`).
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -24,17 +25,18 @@ fn documents(path: &Path) -> Result<Vec<Value>, String> {
     serde_saphyr::from_multiple_with_options(&read(path), options).map_err(|e| e.to_string())
 }
 
-/// The names of the cases in a folder, without their endings.
+/// The names of the cases in a directory, without file extensions.
 fn cases(folder: &str) -> BTreeSet<String> {
     let entries = fs::read_dir(Path::new(ORACLE).join(folder)).unwrap();
     let names = entries.map(|e| e.unwrap().file_name().into_string().unwrap());
     names.filter_map(|n| n.strip_suffix(".yaml").map(str::to_owned)).collect()
 }
 
-/// The prefix of the volume whose name has a random end.
+/// The prefix of the volume whose name has a random suffix.
 const API_ACCESS: &str = "kube-api-access-";
 
-/// The accepted differences in `differences.json` for one folder: name of a case to reason.
+/// The accepted differences in `differences.json` for one directory: a map from case name to
+/// reason.
 fn differences(folder: &str) -> serde_json::Map<String, Value> {
     let all = json(&Path::new(ORACLE).join("differences.json"));
     all[folder].as_object().cloned().unwrap_or_default()
@@ -170,7 +172,7 @@ fn diff(at: &str, ours: &Value, theirs: &Value, lines: &mut Vec<String>) {
     }
 }
 
-/// The answer to one request: causes as (reason, field, message), or warnings.
+/// The response to one request: causes as (reason, field, message), or warnings.
 type Answer = Result<BTreeSet<String>, (u64, BTreeSet<String>)>;
 
 #[test]
@@ -259,8 +261,8 @@ fn admit_change(value: Value, strictness: Strictness) -> Result<Admitted, Vec<Fi
     Kinds::default().admit_change(value, strictness)
 }
 
-/// What must not happen: a writer who changes fields of the cluster, a mistake without an error, or
-/// a server that crashes on an unexpected shape.
+/// Guards against a writer changing server-managed fields, invalid input without an error, and a
+/// server crash on an unexpected shape.
 #[test]
 fn replace_ignores_but_type_checks_server_managed_fields() {
     let mut live = create(&admit(deployment(2), Strictness::Strict).unwrap().object).value();
@@ -335,7 +337,7 @@ fn refusal(errors: &[FieldError]) -> (u64, BTreeSet<String>) {
 
 /// Warnings, without mainstay's own about fields that have no effect yet.
 fn warnings(admitted: &Admitted) -> BTreeSet<String> {
-    let ours = admitted.warnings.iter().filter(|w| !w.detail.ends_with("not acted on yet"));
+    let ours = admitted.warnings.iter().filter(|w| !w.detail.ends_with("not implemented yet"));
     ours.map(|w| if w.reason == Reason::Unknown { w.detail.clone() } else { w.to_string() })
         .collect()
 }
@@ -384,13 +386,13 @@ fn unserved_kind_or_version_is_rejected_with_a_suggestion() {
         refused("", "Pod"),
     ];
     expect_test::expect![[r#"
-        apiVersion: Unsupported value: "extensions/v1beta1": Deployment is served as apps/v1 now; write apiVersion: apps/v1
+        apiVersion: Unsupported value: "extensions/v1beta1": Deployment has moved to apps/v1; use apiVersion: apps/v1
         metadata.name: Required value: name or generateName is required
         spec.selector: Required value
         spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`
         spec.template.spec.containers: Required value
-        apiVersion: Unsupported value: "apps/v2": Deployment is served as apps/v1; write apiVersion: apps/v1
-        apiVersion: Unsupported value: "v1": Deployment is served as apps/v1; write apiVersion: apps/v1
+        apiVersion: Unsupported value: "apps/v2": Deployment is served as apps/v1; use apiVersion: apps/v1
+        apiVersion: Unsupported value: "v1": Deployment is served as apps/v1; use apiVersion: apps/v1
         kind: Unsupported value: "configmap": v1 has no kind configmap; did you mean ConfigMap?
         kind: Unsupported value: "Thing": example.com/v1 has no kind Thing
         apiVersion: Required value
@@ -498,8 +500,8 @@ fn unsupported_fields_cause_a_warning_with_their_path() {
         let admitted = admit(value.clone(), Strictness::Strict).unwrap();
         admitted.warnings.iter().map(ToString::to_string).collect::<Vec<String>>()
     };
-    let text = "spec.template.spec.resourceClaims: needs a driver of the kubelet, which Docker \
-                does not have: accepted but not acted on yet";
+    let text = "spec.template.spec.resourceClaims: requires a kubelet driver, which Docker does not provide: accepted \
+         but not implemented yet";
     assert_eq!(warned(&value), [text]);
 }
 
@@ -578,9 +580,9 @@ fn mainstay_kinds_are_validated_on_admission() {
     let whole = serde_json::json!({ "until": "2026-12-24T18:00:00Z", "reason": "holidays" });
     assert_eq!(freeze(whole), "");
     expect_test::expect![[r#"
-        spec.until: Invalid value: "tomorrow": must be a time with a zone, as 2026-12-24T18:00:00Z
-        spec.reason: Required value: whoever is held reads it
-        spec.paths[0]: Invalid value: "../x": must be a path inside the repository, as apps/shop"#]]
+        spec.until: Invalid value: "tomorrow": must be a timestamp with a time zone, such as 2026-12-24T18:00:00Z
+        spec.reason: Required value: shown to the authors of blocked commits
+        spec.paths[0]: Invalid value: "../x": must be a path inside the repository, such as apps/shop"#]]
     .assert_eq(&freeze(serde_json::json!({ "until": "tomorrow", "paths": ["../x"] })));
 }
 
@@ -660,7 +662,7 @@ fn every_kind_has_the_names_and_paths_of_kubernetes() {
     }
 }
 
-/// For a Deployment, annotations of people change the generation; those of its controller do not.
+/// For a Deployment, user annotations change the generation; those of its controller do not.
 #[test]
 fn user_annotations_increment_the_generation_of_a_deployment() {
     let after = |live: Value, name: &str| {
@@ -677,7 +679,7 @@ fn user_annotations_increment_the_generation_of_a_deployment() {
     assert_eq!(after(set, "mine"), Some(1));
 }
 
-/// For objects without a spec every change counts, except for changes of labels.
+/// For objects without a spec, every change except to labels increments the generation.
 #[test]
 fn webhook_configuration_generation_increments_except_for_labels() {
     let path = Path::new(ORACLE).join("defaults/mutatingwebhookconfiguration.yaml");
@@ -704,7 +706,7 @@ fn csr_spec_is_unchanged_by_updates() {
     assert_eq!(update(&live, &new).unwrap(), live);
 }
 
-/// A bound claim may only grow, and does not shrink below its capacity.
+/// A bound PVC may only grow, and does not shrink below its capacity.
 #[test]
 fn a_bound_claim_may_only_grow() {
     let claim = |storage: &str, class: &str| {
@@ -742,7 +744,7 @@ fn typed_objects_serialize_the_same_as_admitted_ones() {
     assert_eq!(update(&wordy, &created).unwrap(), wordy);
 }
 
-/// A mistake in a policy is reported when the policy is written, in Kubernetes' words.
+/// An error in a policy is reported when the policy is written, in Kubernetes' wording.
 #[test]
 fn invalid_validating_admission_policies_are_rejected() {
     let policy = |field: &str, content: Value| {
@@ -784,7 +786,7 @@ fn invalid_validating_admission_policies_are_rejected() {
         policy("auditAnnotations", serde_json::json!([{ "key": "a", "valueExpression": "'b'" }]));
     let admitted = admit(annotated, Strictness::Strict).unwrap();
     let warnings: Vec<String> = admitted.warnings.iter().map(ToString::to_string).collect();
-    assert_eq!(warnings, ["spec.auditAnnotations: accepted but not acted on yet"]);
+    assert_eq!(warnings, ["spec.auditAnnotations: accepted but not implemented yet"]);
 }
 
 fn set_with_template(spec: Value) -> crate::Admitted {
@@ -814,10 +816,10 @@ fn volume_claim_template_is_immutable_except_for_a_larger_size() {
     assert!(update(&live, &set("ReadWriteOnce", "3Gi")).is_ok());
     let smaller = update(&live, &set("ReadWriteOnce", "1Gi")).unwrap_err().remove(0);
     assert_eq!(smaller.field, "spec.volumeClaimTemplates[0].spec.resources.requests.storage");
-    assert!(smaller.detail.contains("cannot shrink: keep 2Gi"), "{smaller}");
+    assert!(smaller.detail.contains("cannot shrink a PVC; keep 2Gi"), "{smaller}");
     let other = update(&live, &set("ReadWriteMany", "3Gi")).unwrap_err().remove(0);
     assert_eq!(other.field, "spec.volumeClaimTemplates");
-    assert!(other.detail.contains("field is immutable, except for a larger"), "{other}");
+    assert!(other.detail.contains("field is immutable, except for increasing"), "{other}");
 }
 
 #[test]

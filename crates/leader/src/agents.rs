@@ -1,4 +1,4 @@
-//! What the leader hears from agents and does not write to the log.
+//! Data that the leader receives from agents and does not write to the Raft log.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,12 +11,12 @@ use model::{
 
 use super::contacts::Contacts;
 
-/// The reports of agents that are not in the log. Agents repeat them to a new leader.
+/// The agent reports that are not in the Raft log. Agents resend them to a new leader.
 ///
-/// A copy costs little, so a server can read one while sessions write to another.
+/// A copy is cheap, so a server can read one while sessions write to another.
 #[derive(Clone, Debug, Default)]
 pub struct Agents {
-    /// The uptime of this server when it last heard each node's agent.
+    /// This server's uptime at the last message from each node's agent.
     heard: OrdMap<NodeName, Duration>,
     /// The revision that the proxy of each node with a session has programmed; 0 until its first
     /// report.
@@ -28,14 +28,14 @@ pub struct Agents {
 }
 
 impl Agents {
-    /// Notes that a session begins. Until its end, other sessions wait for this node's proxy.
+    /// Records the start of a session. Until it ends, other sessions wait for this node's proxy.
     pub fn begin(&mut self, node: &NodeName, uptime: Duration) {
         self.heard.insert(node.clone(), uptime);
         self.programmed.insert(node.clone(), Revision::default());
         self.leave(node);
     }
 
-    /// Notes which messages the agent of a new session reads.
+    /// Records which messages the agent of a new session supports.
     pub fn greet(&mut self, hello: &Hello) {
         self.contacts.begin(&hello.node, hello.reads_leases);
     }
@@ -46,8 +46,14 @@ impl Agents {
         self.leave(node);
     }
 
-    /// Notes a message of an agent. Returns whether the driver or sessions may wait for it.
-    pub fn hear(&mut self, node: &NodeName, message: &ToServer, uptime: Duration) -> bool {
+    /// Records a message from an agent. Returns whether the driver or sessions may be waiting for
+    /// it.
+    pub fn record_message(
+        &mut self,
+        node: &NodeName,
+        message: &ToServer,
+        uptime: Duration,
+    ) -> bool {
         self.heard.insert(node.clone(), uptime);
         match message {
             ToServer::Heartbeat(_) => self.contacts.note_heartbeat(node, uptime),
@@ -70,7 +76,7 @@ impl Agents {
 
     /// Forgets the survivors of a node.
     pub fn leave(&mut self, node: &NodeName) {
-        // An unchanged list keeps its place in memory, by which the driver knows it.
+        // An unchanged list keeps its memory address, which the driver uses to detect changes.
         if self.survivors.count_of(node).is_some() {
             Arc::make_mut(&mut self.survivors).leave(node);
         }
@@ -101,7 +107,7 @@ impl Agents {
         &self.contacts
     }
 
-    /// The uptime when each node's agent was last heard.
+    /// The uptime at the last message from each node's agent.
     pub(crate) fn heard(&self) -> impl Iterator<Item = (&NodeName, Duration)> {
         self.heard.iter().map(|(node, at)| (node, *at))
     }

@@ -1,4 +1,4 @@
-//! The entries with which State takes a rendered commit, or learns why not.
+//! The entries that apply a rendered commit to State, or record why it was not applied.
 
 use std::collections::VecDeque;
 
@@ -6,33 +6,33 @@ use delivery::{freeze, intake, intake::Candidate};
 use model::{ObjectError, Problem, Timestamp};
 use state::{Command, Outcome, Refusal, View};
 
-/// Most times that the parts of a commit are written again, because one of its objects changed
-/// between the first and the last.
+/// Maximum times that the parts of a commit are rewritten because one of its objects changed
+/// between the first and the last part.
 const RESTARTS_MAX: u32 = 3;
 
 /// The next work for a rendered commit.
 #[derive(Clone, Debug)]
 pub enum CommitSyncWork {
-    /// To call webhooks for the [`candidate`](CommitSync::candidate), which they may change, and to
-    /// note their objections with [`CommitSync::refuse`].
+    /// Call webhooks for the [`candidate`](CommitSync::candidate), which they may mutate, and
+    /// record their denials with [`CommitSync::refuse`].
     Review,
-    /// To propose this entry, and to note its outcomes with [`CommitSync::ended`].
+    /// Propose this entry, and record its outcomes with [`CommitSync::ended`].
     Propose(Vec<Command>),
 }
 
-/// The end of a sync.
+/// The result of a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The commit is the head of its source.
     Admitted,
-    /// A freeze holds the commit.
+    /// A freeze blocks the commit.
     Held,
-    /// The commit has problems, and its source runs what it ran.
+    /// The commit has problems, and its source stays on the previously applied commit.
     Refused,
 }
 
-/// Makes a rendered commit the head of its source, or records the freeze that holds it or the
-/// reasons why it is refused.
+/// Makes a rendered commit the head of its source, or records the freeze that blocks it or the
+/// reasons why it is rejected.
 #[derive(Clone, Debug)]
 pub struct CommitSync {
     /// The View with which the candidate was compared.
@@ -56,8 +56,8 @@ enum Step {
 }
 
 impl CommitSync {
-    /// For a candidate that was compared with `view`. If it is admitted, the commands of `first`
-    /// come before its own.
+    /// Creates a sync for a candidate that was compared with `view`. If it is accepted, the
+    /// commands in `first` come before its own.
     pub fn new(view: &View, candidate: Candidate, first: Vec<Command>) -> Self {
         let (view, entries) = (view.clone(), VecDeque::new());
         Self { view, candidate, first, entries, parts: Vec::new(), restarts: 0, step: Step::Begin }
@@ -101,9 +101,9 @@ impl CommitSync {
         Ok(entry.map(CommitSyncWork::Propose))
     }
 
-    /// Notes the outcomes of the last entry. When State refuses a part of the commit for its
-    /// content, the commit is refused with the problems that `explain` makes of the reasons. An
-    /// outdated commit begins again; other refusals are errors.
+    /// Records the outcomes of the last entry. When State rejects a part of the commit for its
+    /// content, the commit is rejected with the problems that `explain` derives from the reasons.
+    /// An outdated commit restarts; other rejections are errors.
     pub fn ended(
         &mut self,
         outcomes: Vec<Outcome>,
@@ -124,7 +124,7 @@ impl CommitSync {
         Ok(())
     }
 
-    /// Notes reasons to refuse the commit.
+    /// Records reasons to reject the commit.
     pub fn refuse(&mut self, problems: Vec<Problem>) {
         self.candidate.problems.extend(problems);
     }
@@ -134,7 +134,7 @@ impl CommitSync {
         &mut self.candidate
     }
 
-    /// The end of the sync; `None` while work is left.
+    /// The result of the sync; `None` while work is left.
     pub fn verdict(&self) -> Option<Verdict> {
         match self.step {
             Step::End(verdict) => Some(verdict),
@@ -143,8 +143,8 @@ impl CommitSync {
     }
 }
 
-/// The problems for which State refuses a part of a commit, in words for the commit's author; other
-/// refusals are errors.
+/// The problems for which State rejects a part of a commit, worded for the commit's author; other
+/// rejections are errors.
 pub fn problems_of(outcomes: Vec<Outcome>) -> Result<Vec<Problem>, Refusal> {
     match outcomes.into_iter().next() {
         Some(Outcome::Refused(Refusal::Invalid { problems })) => Ok(problems),

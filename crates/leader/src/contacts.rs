@@ -1,4 +1,4 @@
-//! The leases that the leader gives, and its proof that a node hears it
+//! The leases that the leader grants, and its proof that a node receives them
 //! (docs/adr/0039-fencing.md).
 
 use std::{
@@ -10,27 +10,28 @@ use controllers::cluster::{roster, roster::Contact};
 use imbl::OrdMap;
 use model::{
     Clocks, NodeName, Revision, Timestamp,
-    fencing::{Lease, LeaseAck, WITNESS_SILENCE_SECONDS, majority},
+    fencing::{Lease, LeaseAck, WITNESS_NO_CONTACT_SECONDS, majority},
     session::ToAgent,
 };
 use state::View;
 
 /// The gap that breaks a contact: the node may have confirmed to others that it has no leader.
-const GAP: Duration = Duration::from_secs(WITNESS_SILENCE_SECONDS.unsigned_abs());
+const GAP: Duration = Duration::from_secs(WITNESS_NO_CONTACT_SECONDS.unsigned_abs());
 
-/// Most leases of a node whose acknowledgement is awaited. Older ones are beyond [`GAP`] anyway.
+/// Maximum unacknowledged leases per node. Older ones are beyond [`GAP`] anyway.
 const LEASES_MAX: usize = 8;
 
-/// The longest silence of the other servers during which a leader gives leases. Another leader may
-/// exist by then, so this time is part of the margin in the fencing period.
-const QUORUM_SILENCE_MAX: Duration = Duration::from_secs(10);
+/// How long a leader keeps granting leases without a response from the other servers. Another
+/// leader may exist by then, so this time is part of the margin in the fencing period.
+const QUORUM_CONTACT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether a leader may give leases: a majority of the `voters` has recently accepted it.
-/// `answered` has the time since each other server's last answer. A leader that is cut off from the
-/// other servers does not learn that it was deposed.
+/// Whether a leader is allowed to grant leases: a quorum of the `voters` has recently accepted it.
+/// `answered` has the time since each other server's last response. A leader that is partitioned
+/// from the other servers does not learn that it was deposed.
 pub fn may_give_leases(voters: &[u64], own: u64, answered: &BTreeMap<u64, Duration>) -> bool {
-    let accepts =
-        |id: &&u64| **id == own || answered.get(*id).is_some_and(|ago| *ago < QUORUM_SILENCE_MAX);
+    let accepts = |id: &&u64| {
+        **id == own || answered.get(*id).is_some_and(|ago| *ago < QUORUM_CONTACT_TIMEOUT)
+    };
     voters.iter().filter(accepts).count() >= majority(voters.len())
 }
 
@@ -51,7 +52,7 @@ struct NodeContact {
 }
 
 impl NodeContact {
-    /// Notes that the node heard the leader at some time between `sent` and `now`.
+    /// Records that the node received a message from the leader between `sent` and `now`.
     fn extend(&mut self, sent: Duration, now: Duration) {
         let unbroken = self.span.filter(|(_, last)| now < *last + GAP);
         self.span = Some(unbroken.map_or((now, sent), |(since, last)| (since, last.max(sent))));
@@ -85,7 +86,7 @@ impl Contacts {
         }
     }
 
-    /// The answer to the heartbeat that was noted last.
+    /// The response to the last recorded heartbeat.
     pub(crate) fn answer(&self, view: &View, node: &NodeName, heartbeat: Timestamp) -> ToAgent {
         let contact = self.0.get(node).filter(|contact| contact.reads_leases);
         let Some((contact, sent)) = contact.and_then(|c| Some((c, c.leases.back()?))) else {
@@ -137,7 +138,7 @@ mod tests {
         found.get(&node).map(|contact| (contact.since.0 / 1000, contact.last.0 / 1000))
     }
 
-    /// Must not happen: a node that sends but receives nothing counts as a node with a leader.
+    /// A node that can send but not receive must not count as having a leader.
     #[test]
     fn node_contact_requires_acknowledged_heartbeats() {
         assert_eq!(span(&[(3, None), (6, None)]), None);
@@ -145,7 +146,7 @@ mod tests {
         assert_eq!(span(&[(3, Some(4)), (6, Some(18))]), Some((18, 6)), "it may have come late");
     }
 
-    /// Must not happen: a deposed leader keeps a pod running that the new leader replaces.
+    /// A deposed leader must not keep a pod running that the new leader replaces.
     #[test]
     fn leader_without_a_quorum_grants_no_leases() {
         let gives = |voters: &[u64], answered: &[(u64, u64)]| {

@@ -21,7 +21,7 @@ use super::{agents::Agents, oversized::OversizedPlans};
 /// The inputs of controllers that come from the configuration and the keys.
 #[derive(Clone, Debug)]
 pub struct DriverConfig {
-    /// The times that an administrator may change.
+    /// The configurable timeouts.
     pub timing: Timing,
     /// The addresses for Services of type LoadBalancer.
     pub pool: Pool,
@@ -45,16 +45,16 @@ impl Default for DriverConfig {
 /// The servers as the leader sees them. They are not in State.
 #[derive(Clone, Debug, Default)]
 pub struct ServerFacts {
-    /// The addresses of the servers that answer.
+    /// The addresses of the reachable servers.
     pub addresses: Vec<SocketAddr>,
-    /// The time at which each machine with a server and no agent was last heard.
-    pub last_heard: BTreeMap<NodeName, Timestamp>,
-    /// Whether every server obeys the rosters of witnesses ([`state::ROSTERS_SINCE`]).
+    /// The time of the last contact with each host that has a server and no agent.
+    pub last_contacts: BTreeMap<NodeName, Timestamp>,
+    /// Whether every server honors witness rosters ([`state::ROSTERS_SINCE`]).
     pub obey_rosters: bool,
 }
 
-/// Decides when the controllers plan, and which objects: after changes, at certain times, and all
-/// objects after a change that State does not show.
+/// Decides when the controllers run, and on which objects: after changes, at scheduled times, and
+/// on all objects after a change that State does not show.
 #[derive(Clone, Debug)]
 pub struct Driver {
     config: Arc<DriverConfig>,
@@ -67,9 +67,9 @@ pub struct Driver {
     oversized: OversizedPlans,
 }
 
-/// A command of a controller that State refused.
+/// A controller command that State rejected.
 #[derive(Clone, Copy, Debug)]
-pub struct PlanRefusal<'a> {
+pub struct PlanRejection<'a> {
     /// The plan with the command.
     pub proposal: &'a Proposal,
     /// The command.
@@ -98,9 +98,9 @@ impl Driver {
         Self { work_queue: WorkQueue::default(), ..self.clone() }
     }
 
-    /// The plans that are due, each with commands; none while the controllers rest. Before the next
-    /// call they must pass [`fitting`](Self::fitting) and be proposed, and [`ended`](Self::ended)
-    /// or [`failed`](Self::failed) must be called.
+    /// The plans that are due, each with commands; none while the controllers are idle. Before the
+    /// next call they must pass [`fitting`](Self::fitting) and be proposed, and
+    /// [`ended`](Self::ended) or [`failed`](Self::failed) must be called.
     pub fn next(
         &mut self,
         view: &View,
@@ -115,7 +115,8 @@ impl Driver {
         }
         self.addresses = servers.addresses;
         self.survivors.clone_from(agents.survivors());
-        let (last_heard, unheard) = self.last_heard(view, agents, servers.last_heard, clocks);
+        let (last_contacts, unheard) =
+            self.last_contacts(view, agents, servers.last_contacts, clocks);
         let witnesses =
             Witnesses { contacts: agents.contacts().at(clocks), may_publish: servers.obey_rosters };
         let DriverConfig { timing, pool, root_ca, quota } = &*self.config;
@@ -123,7 +124,7 @@ impl Driver {
             now: clocks.now,
             leads_since: clocks.time_at(self.start),
             steps: self.clock.steps(),
-            last_heard: &last_heard,
+            last_contacts: &last_contacts,
             unheard: &unheard,
             witnesses: &witnesses,
             timing,
@@ -161,10 +162,10 @@ impl Driver {
         self.oversized.count()
     }
 
-    /// The time at which each node was last heard. A node that this leader has not heard yet counts
-    /// as heard when the leader took over, so that it has the full time to contact this leader; its
-    /// name is in the second value.
-    fn last_heard(
+    /// The time of the last contact with each node. A node that has not contacted this leader yet
+    /// is treated as last seen when the leader took over, so that it has the full timeout to
+    /// connect; its name is in the second value.
+    fn last_contacts(
         &self,
         view: &View,
         agents: &Agents,
@@ -183,7 +184,7 @@ impl Driver {
         (all, unheard)
     }
 
-    /// Whether agents have reported other survivors than before.
+    /// Whether the survivors that agents report have changed.
     pub fn has_news(&self, agents: &Agents) -> bool {
         !Arc::ptr_eq(&self.survivors, agents.survivors())
     }
@@ -198,29 +199,29 @@ impl Driver {
         is_awaited
     }
 
-    /// When to ask for the next plans if nothing changes before; `None` when nothing is timed.
+    /// When to request the next plans if nothing changes first; `None` when no timer is pending.
     pub fn wake_at(&self) -> Option<Timestamp> {
         self.work_queue.wake_at()
     }
 
-    /// Notes the outcomes of the plans' commands, and returns the refused commands.
+    /// Records the outcomes of the plans' commands, and returns the rejected commands.
     pub fn ended<'a>(
         &mut self,
         planned: &'a [Proposal],
         outcomes: &'a [Outcome],
         now: Timestamp,
-    ) -> Vec<PlanRefusal<'a>> {
+    ) -> Vec<PlanRejection<'a>> {
         let commands = planned.iter().flat_map(|p| p.commands.iter().map(move |c| (p, c)));
         let refused = commands.zip(outcomes).filter_map(|((proposal, command), outcome)| {
             let Outcome::Refused(refusal) = outcome else { return None };
-            Some(PlanRefusal { proposal, command, refusal })
+            Some(PlanRejection { proposal, command, refusal })
         });
-        let refused: Vec<PlanRefusal<'_>> = refused.collect();
+        let refused: Vec<PlanRejection<'_>> = refused.collect();
         refused.iter().for_each(|refused| self.postpone(refused.proposal, now));
         refused
     }
 
-    /// Notes that the log did not take the plans' commands.
+    /// Records that the plans' commands could not be written to the Raft log.
     pub fn failed(&mut self, planned: &[Proposal], now: Timestamp) {
         planned.iter().for_each(|proposal| self.postpone(proposal, now));
     }

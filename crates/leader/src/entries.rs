@@ -4,7 +4,7 @@ use controllers::{ENTRY_COMMANDS_MAX, chunks_by_bytes, oversized};
 use model::NodeName;
 use state::{Command, ENTRY_BYTES_MAX, NewEvent, Op, PodReport};
 
-/// Most bytes of the commands of one entry; the rest is for its version, id and time.
+/// Maximum bytes of commands in one entry; the rest is for its version, id and time.
 pub(super) const COMMANDS_BYTES_MAX: usize = ENTRY_BYTES_MAX - 128;
 
 /// The size up to which commands share an entry. Objects grow when the proposer merges them.
@@ -55,8 +55,7 @@ fn observe(node: &NodeName, pods: Vec<PodReport>) -> Command {
                 warning: true,
                 reason: oversized::REASON.to_owned(),
                 message: format!(
-                    "the status of the pod exceeds {} KiB and is not stored: give the pod fewer \
-                     containers",
+                    "the pod status exceeds {} KiB and was not stored; reduce the number of containers in the pod",
                     ENTRY_BYTES_MAX / 1024
                 ),
                 source: "mainstay-agent".to_owned(),

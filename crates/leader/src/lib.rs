@@ -1,10 +1,12 @@
-//! The work of the leader, as values that decide: which work is due, and when to check again.
+//! The leader's work as state machines that decide which task is due, and when to check again.
 //!
-//! In: a View, the time, and how the last work ended. Out: the next work. The caller does one work
-//! after the other, and says how each ended. Called by `server`, which works on the log and on
-//! repositories, and by `sim`, which has its own of both: so what is simulated is what ships.
+//! Input: a View, the time, and the result of the last task. Output: the next task. The caller
+//! performs one task at a time, and reports each result. Called by `server`, which operates on the
+//! Raft log and on repositories, and by `sim`, which simulates both, so the simulator tests the
+//! code that ships.
 //!
-//! Never holds anything that a new leader needs: that leader finds all of it in State and in Git.
+//! It never holds anything that a new leader needs: that leader finds all of it in State and in
+//! Git.
 
 mod agents;
 mod commit_sync;
@@ -30,9 +32,9 @@ mod write;
 pub use agents::Agents;
 pub use commit_sync::{CommitSync, CommitSyncWork, Verdict, problems_of};
 pub use contacts::may_give_leases;
-pub use drive::{Driver, DriverConfig, PlanRefusal, ServerFacts};
+pub use drive::{Driver, DriverConfig, PlanRejection, ServerFacts};
 pub use entries::{entries, fit_in_entry, split_report};
-pub use notify::{NoticeWork, Notifier};
+pub use notify::{NotificationTask, Notifier};
 pub use poll::{PollWork, SourcePoller, Tip, poll_after, tip};
 pub use previous_cluster::{recall, resumed};
 pub use publish::{

@@ -1,27 +1,28 @@
-//! The notices for one receiver.
+//! The notifications for one receiver.
 
 use model::Timestamp;
 use state::{Notice, View};
 
 use super::retry::Retry;
 
-/// Longest pause in seconds between two attempts to deliver a notice.
+/// Maximum seconds between two attempts to deliver a notification.
 const PAUSE_SECONDS_MAX: u64 = 300;
 
-/// Seconds after which a notice that its receiver has not accepted is of no use any more: a day.
+/// Seconds after which an undelivered notification is no longer useful: a day.
 const AGE_SECONDS_MAX: i64 = 24 * 3600;
 
-/// The next work for a receiver. After it, the notice with this number leaves the outbox
-/// (`Command::Done`).
+/// The next task for a receiver. Afterwards, the notification with this number is removed from the
+/// outbox (`Command::Done`).
 #[derive(Clone, Debug)]
-pub enum NoticeWork {
-    /// To send the notice.
+pub enum NotificationTask {
+    /// Send the notification.
     Send(u64, Box<Notice>),
-    /// To send nothing: the notice is too old.
+    /// Send nothing: the notification is too old.
     Drop(u64),
 }
 
-/// Decides when a receiver gets which notice: the oldest first, and each until it is accepted.
+/// Decides when to send which notification to a receiver: the oldest first, retrying each until it
+/// is accepted.
 #[derive(Clone, Debug)]
 pub struct Notifier {
     receiver: String,
@@ -34,27 +35,28 @@ impl Notifier {
         Self { receiver: receiver.to_owned(), retry: Retry::up_to(PAUSE_SECONDS_MAX) }
     }
 
-    /// The next work, if some is due. The View must show how the work before ended.
-    pub fn next(&self, view: &View, now: Timestamp) -> Option<NoticeWork> {
+    /// The next task, if one is due. The View must reflect the result of the previous task.
+    pub fn next(&self, view: &View, now: Timestamp) -> Option<NotificationTask> {
         if self.retry.is_pause(now) {
             return None;
         }
-        let (id, notice) = view.due_notices(&self.receiver).next()?;
+        let (id, notice) = view.due_notifications(&self.receiver).next()?;
         let is_old = notice.at.plus_seconds(AGE_SECONDS_MAX) < now;
         Some(if is_old {
-            NoticeWork::Drop(id)
+            NotificationTask::Drop(id)
         } else {
-            NoticeWork::Send(id, notice.clone().into())
+            NotificationTask::Send(id, notice.clone().into())
         })
     }
 
-    /// When to ask for the next work if State does not change before; `None` when no notice waits.
+    /// When to request the next task if State does not change first; `None` when no notification is
+    /// pending.
     pub fn wake_at(&self, view: &View, now: Timestamp) -> Option<Timestamp> {
-        let waits = view.due_notices(&self.receiver).next().is_some();
+        let waits = view.due_notifications(&self.receiver).next().is_some();
         waits.then(|| self.retry.at(now).unwrap_or(now))
     }
 
-    /// Notes whether the notice has left the outbox.
+    /// Records whether the notification has left the outbox.
     pub fn ended(&mut self, is_done: bool, now: Timestamp) {
         match is_done {
             true => self.retry.succeeded(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::Timestamp;
 
-/// A span of time. It is over early when the clock is set: then the leader looks once too often,
+/// A time span. It expires early when the clock is stepped: the leader then checks once too often
 /// instead of waiting for hours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pause {

@@ -9,16 +9,15 @@ use state::View;
 
 use super::pause::Pause;
 
-/// Longest wait between two fetches while they fail: a remote that answers again is noticed within
-/// this time.
+/// Maximum wait between two failing fetches: a remote that recovers is noticed within this time.
 const POLL_SECONDS_MAX: u64 = 300;
 
-/// Largest part of the wait that is added at random, so that many servers do not ask a Git host at
-/// the same time.
+/// Maximum random fraction added to the wait, so that many servers do not poll a Git host at the
+/// same time.
 const POLL_JITTER_SHARE: f64 = 0.2;
 
-/// Least time between two syncs for a reason in State. It doubles as long as there is a reason: one
-/// that a sync does not settle must not keep the leader busy.
+/// Minimum time between two syncs triggered by State. It doubles while the trigger persists: one
+/// that a sync does not resolve must not keep the leader busy.
 const REASON_EVERY: Duration = Duration::from_millis(100);
 
 /// The wait before the next fetch.
@@ -36,14 +35,14 @@ pub fn poll_after(every: Duration, failures: u32, jitter: f64) -> Duration {
 /// The next work for a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PollWork {
-    /// To fetch from the remote, and to admit its newest commit if [`tip`] says so.
+    /// Fetch from the remote, and apply its latest commit depending on [`tip`].
     Fetch,
-    /// To sync the newest commit again, which needs no fetch.
+    /// Sync the latest commit again, without a fetch.
     Resync,
 }
 
-/// Decides when a source is synced: at once after a hint, else regularly, and when a commit need
-/// not wait any longer for a freeze or for other sources.
+/// Decides when a source is synced: immediately after a hint, otherwise periodically, and when a
+/// commit no longer has to wait for a freeze or for other sources.
 #[derive(Clone, Debug)]
 pub struct SourcePoller {
     source: String,
@@ -64,7 +63,7 @@ impl SourcePoller {
         Self { source, pause: None, failures: 0, brief: None, repeats: 0 }
     }
 
-    /// The next work, if some is due. The View must show how the work before ended.
+    /// The next task, if one is due. The View must reflect the result of the previous task.
     pub fn next(&mut self, view: &View, now: Timestamp) -> Option<PollWork> {
         if is_over(self.pause, now) {
             return Some(PollWork::Fetch);
@@ -76,13 +75,13 @@ impl SourcePoller {
         (has_reason && is_over(self.brief, now)).then_some(PollWork::Resync)
     }
 
-    /// Whether a commit waited, and need not wait any more, or a unit has another spec than when it
-    /// was synced.
+    /// Whether a waiting commit no longer has to wait, or a unit's spec has changed since it was
+    /// synced.
     fn has_reason(&self, view: &View, now: Timestamp) -> bool {
         let is_due = |name: &str| {
             let status = view.get::<GitSource>("", name).map(|source| &source.status);
             let tip = status.and_then(|s| CommitId::parse(s.observed_commit.as_deref()?));
-            // A commit that a freeze still holds is no reason.
+            // A commit that a freeze still blocks does not trigger a sync.
             tip.is_some_and(|tip| is_news(view, name, &tip, now))
                 && source_order::is_due(view, name, now)
         };
@@ -94,8 +93,8 @@ impl SourcePoller {
         self.failures == 0 && (is_due(&self.source) || units::of(view, &self.source).any(of_unit))
     }
 
-    /// When to ask for the next work if State does not change before. It is later than `now` once
-    /// [`next`](Self::next) has no work.
+    /// When to request the next task if State does not change first. It is later than `now` once
+    /// [`next`](Self::next) has no task.
     pub fn wake_at(&self, view: &View, now: Timestamp) -> Timestamp {
         let end = |pause: Option<Pause>| pause.map_or(now, |pause| pause.end(now));
         let reason = self.has_reason(view, now).then(|| end(self.brief));
@@ -127,7 +126,7 @@ fn is_over(pause: Option<Pause>, now: Timestamp) -> bool {
     pause.is_none_or(|pause| pause.is_over(now))
 }
 
-/// What becomes of the newest commit of a source.
+/// How to handle the latest commit of a source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Tip {
     /// The cluster has synced it already.
@@ -138,7 +137,7 @@ pub enum Tip {
     New,
 }
 
-/// What becomes of the newest commit of a source with this spec.
+/// How to handle the latest commit of a source with this spec.
 pub fn tip(view: &View, name: &str, spec: &GitSourceSpec, tip: &CommitId, now: Timestamp) -> Tip {
     // Each unit syncs the tip independently.
     let is_known = !spec.is_by_unit() && !is_news(view, name, tip, now);

@@ -1,11 +1,13 @@
-//! What a new cluster takes over from an earlier one: from its State, or from its status branch.
+//! The data that a new cluster takes over from a previous one: from its State, or from its status
+//! branch.
 
 use controllers::{recall::PreviousCluster, survivors::Patience};
 use model::{RequestId, Timestamp};
 use state::{Entry, Outcome, Refusal, State, View};
 
-/// State for a new cluster that goes on from `view`, which awaits the nodes of the earlier cluster
-/// for `return_seconds`. Returns also what State refused on the way, which only delays nodes.
+/// The State of a new cluster that resumes from `view` and waits `return_seconds` for the nodes of
+/// the previous cluster. Also returns the rejections that occurred along the way, which only delay
+/// nodes.
 ///
 /// `ids` are random: the new cluster's id, and the id of the first entry.
 pub fn resumed(

@@ -1,11 +1,11 @@
-//! The status branch, the notes on commits, and the notices for receivers.
+//! The status branch, the Git notes on commits, and the notifications for receivers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     num::NonZero,
 };
 
-use delivery::notices::NoticeReceiver;
+use delivery::notices::NotificationReceiver;
 use kinds::CommitState;
 use model::{CommitId, CommitName, Revision, Timestamp};
 use report::Burst;
@@ -13,16 +13,16 @@ use state::{Command, View};
 
 use super::{push_budget::PushBudget, retry::Retry};
 
-/// The pushes of a minute that are kept for the verdict on a commit: the branch, and its note.
+/// The pushes per minute that are reserved for a commit's result: the branch, and its note.
 const RESERVED_PUSHES: usize = 2;
 
-/// What the publisher may push. The default has the branch and no limit.
+/// What the publisher is allowed to push. By default the branch is enabled and there is no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublishPolicy {
     /// Whether the status branch is written; notes always are.
     pub has_branch: bool,
-    /// Most pushes of the branch and the notes in any minute; at least 2, since a commit's note
-    /// follows the branch without a pause.
+    /// Maximum pushes of the branch and the notes in any minute; at least 2, since a commit's note
+    /// immediately follows the branch.
     pub pushes_per_minute: Option<NonZero<usize>>,
 }
 
@@ -44,46 +44,48 @@ pub enum StatusScope {
 /// The next work of the publisher.
 #[derive(Clone, Debug)]
 pub enum PublishWork {
-    /// To propose these commands, which put notices into the outbox.
+    /// Propose these commands, which add notifications to the outbox.
     Notify(Vec<Command>),
-    /// To push this commit of the View's status, and then to propose that the View is exported.
+    /// Push this commit of the View's status, then propose that the View is exported.
     PushStatus(Box<View>, StatusScope),
-    /// To write these notes, and then to propose these commands.
+    /// Write these notes, then propose these commands.
     Note(BTreeMap<CommitId, String>, Vec<Command>),
 }
 
-/// Decides when the status branch shows what, with the notes and notices that belong to it.
+/// Decides when the status branch is updated, along with the related notes and notifications.
 ///
-/// The branch comes before the notes, so that a note never describes a state that the branch does
-/// not show yet. Receivers get their notices together with the branch: a commit whose record still
-/// changes would be reported twice. They do not wait when the limit of pushes delays the branch.
+/// The branch is pushed before the notes, so that a note never describes a state that the branch
+/// does not show yet. Receivers get their notifications together with the branch: a commit whose
+/// record is still changing would be reported twice. Notifications do not wait when the push limit
+/// delays the branch.
 #[derive(Clone, Debug)]
 pub struct Publisher {
-    /// The receivers of notices.
-    receivers: Vec<NoticeReceiver>,
-    /// Notes whose notices are in the outbox: a note may wait for the remote longer than they do.
+    /// The receivers of notifications.
+    receivers: Vec<NotificationReceiver>,
+    /// Notes whose notifications are in the outbox: a note may wait for the remote longer than they
+    /// do.
     with_notices: BTreeSet<u64>,
     burst: Burst,
-    /// The changes since receivers last got their notices.
+    /// The changes since receivers were last notified.
     notice_burst: Burst,
     has_branch: bool,
     budget: PushBudget,
     retry: Retry,
     /// Whether the last attempt to write the branch and the notes wrote both.
     has_succeeded: bool,
-    /// Whether the branch was begun for a cluster that had none.
-    has_begun: bool,
+    /// Whether the branch was created for a cluster that had none.
+    has_started_here: bool,
     scope: StatusScope,
     step: Step,
 }
 
-/// The work that the caller does at present, for one View.
+/// The task that the caller is performing, for one View.
 #[derive(Clone, Debug)]
 enum Step {
     None,
     /// The branch alone.
     Begin(View),
-    /// The notices alone.
+    /// Only the notifications.
     NoticesAhead(View),
     Notices(View),
     Branch(View),
@@ -92,7 +94,7 @@ enum Step {
 
 impl Publisher {
     /// A publisher for a new leader.
-    pub fn new(receivers: Vec<NoticeReceiver>) -> Self {
+    pub fn new(receivers: Vec<NotificationReceiver>) -> Self {
         Self {
             receivers,
             with_notices: BTreeSet::new(),
@@ -102,7 +104,7 @@ impl Publisher {
             budget: PushBudget::default(),
             retry: Retry::default(),
             has_succeeded: false,
-            has_begun: false,
+            has_started_here: false,
             scope: StatusScope::Changes,
             step: Step::None,
         }
@@ -115,7 +117,7 @@ impl Publisher {
         Self { has_branch: policy.has_branch, budget, ..self }
     }
 
-    /// The next work, if some is due. [`ended`](Self::ended) must follow each work.
+    /// The next task, if one is due. [`ended`](Self::ended) must follow each task.
     pub fn next(&mut self, view: &View, now: Timestamp) -> Option<PublishWork> {
         self.burst.see(view, now);
         if self.retry.is_pause(now) {
@@ -135,7 +137,7 @@ impl Publisher {
         }
     }
 
-    /// When to ask for the next work if State does not change before.
+    /// When to request the next task if State does not change first.
     pub fn wake_at(&mut self, view: &View, now: Timestamp) -> Option<Timestamp> {
         self.burst.see(view, now);
         let due = if self.is_first(view) {
@@ -156,17 +158,18 @@ impl Publisher {
         self.burst.due().is_none()
     }
 
-    /// Whether the remote takes the pushes, or none is needed.
+    /// Whether the remote accepts the pushes, or none is needed.
     pub fn is_healthy(&self) -> bool {
         self.has_succeeded || self.is_idle()
     }
 
-    /// Notes that the branch has lost commits, so that the last work comes again with all files.
+    /// Records that the branch has lost commits, so that the last task is repeated with all files.
     pub fn lost(&mut self) {
         self.scope = StatusScope::All;
     }
 
-    /// Notes how the last work ended. After a failure, everything that is due then comes again.
+    /// Records the result of the last task. After a failure, everything that is then due is
+    /// retried.
     pub fn ended(&mut self, is_done: bool, now: Timestamp) {
         // A push that failed counts too: it may have arrived.
         match &self.step {
@@ -182,11 +185,11 @@ impl Publisher {
         }
     }
 
-    /// A person who starts a cluster looks for the branch, and the pods of a large commit take
-    /// longer than a push: the first commit does not wait for the end of its burst.
+    /// A user who starts a cluster looks for the branch, and the pods of a large commit take longer
+    /// than a push, so the first commit does not wait for the end of its burst.
     fn is_first(&self, view: &View) -> bool {
         self.has_branch
-            && !self.has_begun
+            && !self.has_started_here
             && view.exported() == Revision(0)
             && view.head().is_some()
     }
@@ -240,7 +243,7 @@ impl Publisher {
         self.step = match std::mem::replace(&mut self.step, Step::None) {
             Step::None => Step::None,
             Step::Begin(_) => {
-                (self.has_begun, self.scope) = (true, StatusScope::Changes);
+                (self.has_started_here, self.scope) = (true, StatusScope::Changes);
                 Step::None
             }
             Step::NoticesAhead(view) => {

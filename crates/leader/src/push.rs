@@ -8,8 +8,8 @@ use state::View;
 
 use super::retry::Retry;
 
-/// Decides when the unpushed commits of a source and of its units are pushed: at once, and again
-/// after a pause for as long as they stay unpushed.
+/// Decides when the unpushed commits of a source and its units are pushed: immediately, and again
+/// after a delay for as long as they stay unpushed.
 #[derive(Clone, Debug)]
 pub struct Pusher {
     source: String,
@@ -23,14 +23,15 @@ impl Pusher {
         Self { source: source.to_owned(), attempts: BTreeMap::new() }
     }
 
-    /// The next push, if one is due, with the name of the source or unit. The View must show how
-    /// the push before ended.
+    /// The next push, if one is due, with the name of the source or unit. The View must reflect the
+    /// result of the previous push.
     pub fn next(&self, view: &View, now: Timestamp) -> Option<(String, PendingPush)> {
         let mut pending = self.pending(view, now);
         pending.find(|(.., at)| *at <= now).map(|(name, push, _)| (name.to_owned(), push))
     }
 
-    /// When to ask for the next push if State does not change before; `None` when all is pushed.
+    /// When to request the next push if State does not change first; `None` when everything is
+    /// pushed.
     pub fn wake_at(&self, view: &View, now: Timestamp) -> Option<Timestamp> {
         self.pending(view, now).map(|(.., at)| at.max(now)).min()
     }

@@ -10,7 +10,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// The pushes of the last minute.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PushBudget {
-    /// Most pushes in a minute; `None` for any number.
+    /// Maximum pushes per minute; `None` for no limit.
     limit: Option<NonZero<usize>>,
     /// The times at which the pushes ended, oldest first.
     recent: VecDeque<Timestamp>,

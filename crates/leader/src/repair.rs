@@ -1,4 +1,4 @@
-//! Holds the cluster at the running commit of a source, without the remote.
+//! Keeps the cluster at the applied commit of a source, without contacting the remote.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,19 +11,19 @@ use state::View;
 
 use super::pause::Pause;
 
-/// Least time between two restores of the same object: a program that deletes the object again and
-/// again must not fill the log.
+/// Minimum time between two restores of the same object: a client that deletes the object
+/// repeatedly must not fill the Raft log.
 const RESTORE_EVERY: Duration = Duration::from_secs(10);
 
 /// The time until a rollback is tried again after an error.
 const ROLLBACK_EVERY: Duration = Duration::from_secs(30);
 
-/// The next work for the running commit.
+/// The next task for the applied commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairWork {
-    /// To roll back this commit, whose rollout failed.
+    /// Roll back this commit, whose rollout failed.
     RollBack(CommitName),
-    /// To restore these objects, which the running commit has and the cluster has lost.
+    /// Restore these objects, which are in the applied commit but missing from the cluster.
     Restore(BTreeSet<Key>),
 }
 
@@ -50,8 +50,8 @@ impl Repairer {
         units.chain([self.source.as_str()])
     }
 
-    /// The next work, if some is due, with the name of the source or unit. The View must show how
-    /// the work before ended.
+    /// The next task, if one is due, with the name of the source or unit. The View must reflect the
+    /// result of the previous task.
     pub fn next(&mut self, view: &View, now: Timestamp) -> Option<(String, RepairWork)> {
         let due = |name: &str| Some((self.due(view, name, now)?, name.to_owned()));
         let (work, name) = self.names(view).find_map(due)?;
@@ -74,8 +74,8 @@ impl Repairer {
         (!lost.is_empty() && view.head_of(name).is_some()).then_some(RepairWork::Restore(lost))
     }
 
-    /// When to ask for the next work if State does not change before; `None` when nothing waits for
-    /// a time.
+    /// When to request the next task if State does not change first; `None` when no timer is
+    /// pending.
     pub fn wake_at(&self, view: &View, now: Timestamp) -> Option<Timestamp> {
         let wake = |name: &str| {
             if self.due(view, name, now).is_some() {

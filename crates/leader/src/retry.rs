@@ -1,4 +1,4 @@
-//! The pause after work that failed.
+//! The backoff after a failed task.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ impl Default for Retry {
 }
 
 impl Retry {
-    /// Without failures yet; no pause is longer than this.
+    /// Starts without failures; no delay exceeds this maximum.
     pub(crate) fn up_to(seconds_max: u64) -> Self {
         Self { failures: 0, pause: None, seconds_max }
     }

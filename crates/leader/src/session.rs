@@ -16,16 +16,16 @@ use super::agents::Agents;
 /// The next work for a session.
 #[derive(Clone, Debug)]
 pub enum SessionWork {
-    /// To propose these commands.
+    /// Propose these commands.
     Propose(Vec<Command>),
-    /// To forget the node's survivors ([`Agents::leave`]): the cluster has decided on them.
+    /// Forget the node's survivors ([`Agents::leave`]): the cluster has decided on them.
     Judged {
         /// The number of survivors that continue to run.
         kept: usize,
         /// The reasons why the agent removes the others.
         lost: Vec<String>,
     },
-    /// To send these changes of the agent's assignment.
+    /// Send these changes to the agent's assignment.
     Assign(Vec<AssignmentUpdate>),
 }
 
@@ -42,7 +42,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// For the agent that says hello. [`greeting`] and [`welcome`] come first.
+    /// Creates the session for an agent's hello. [`greeting`] and [`welcome`] come first.
     pub fn new(hello: &Hello, view: &View, return_seconds: i64) -> Self {
         Self {
             home: NodeRejoin::of(hello, cluster(view)),
@@ -58,18 +58,20 @@ impl Session {
     }
 
     /// Whether the agent must report its survivors.
-    pub fn is_asked(&self) -> bool {
-        self.home.is_asked()
+    pub fn needs_survivor_report(&self) -> bool {
+        self.home.needs_survivor_report()
     }
 
-    /// The next work, if some is due. The View and `agents` must show how the work before ended.
+    /// The next task, if one is due. The View and `agents` must reflect the result of the previous
+    /// task.
     pub fn next(&mut self, view: &View, agents: &Agents, now: Timestamp) -> Option<SessionWork> {
         self.wait = None;
         let (node, survivors) = (self.home.node(), agents.survivors());
-        if let Some(count) = survivors.count_of(node).filter(|_| self.home.is_asked()) {
+        if let Some(count) = survivors.count_of(node).filter(|_| self.home.needs_survivor_report())
+        {
             self.home.bring(count);
         }
-        match self.home.next(view, agents.settled(), survivors, (now, self.return_seconds)) {
+        match self.home.next(view, agents.settled(), survivors, now, self.return_seconds) {
             Next::Propose(commands) => return Some(SessionWork::Propose(commands)),
             Next::Wait(until) => {
                 self.wait = Some(until);
@@ -85,8 +87,7 @@ impl Session {
         (!updates.is_empty()).then_some(SessionWork::Assign(updates))
     }
 
-    /// When to ask for the next work if nothing changes before; `None` when nothing waits for a
-    /// time.
+    /// When to request the next task if nothing changes first; `None` when no timer is pending.
     pub fn wake_at(&self) -> Option<Timestamp> {
         self.wait.unwrap_or_else(|| self.sent.wake_at())
     }
@@ -102,11 +103,11 @@ fn cluster(view: &View) -> &str {
     view.config().map(|config| config.cluster_id.as_str()).unwrap_or_default()
 }
 
-/// The commands with which the node of an agent that says hello gets into State.
+/// The commands that register the node of a connecting agent in State.
 pub fn greeting(view: &View, hello: Hello) -> Vec<Command> {
     let node = hello.node.clone();
     let report = agent_reports::command(view, &node, ToServer::Hello(hello));
-    server_node::make_room(view, &node).into_iter().chain(report).collect()
+    server_node::delete_server_node(view, &node).into_iter().chain(report).collect()
 }
 
 /// The first message to an agent. `servers` are the addresses of all servers.
@@ -121,8 +122,8 @@ pub fn welcome(view: &View, servers: Vec<String>) -> Welcome {
     }
 }
 
-/// The commands that State must have before a message counts. Where the cluster goes on from a
-/// backup, an agent's survivors show which pods were replaced since.
+/// The commands that must be applied before a message is processed. When the cluster resumes from a
+/// backup, an agent's survivors show which pods have been replaced since.
 pub fn replaced_pods(view: &View, node: &NodeName, message: &ToServer) -> Vec<Command> {
     match message {
         ToServer::Survivors(pods) => resume::remove_replaced(view, node, pods),
@@ -130,26 +131,26 @@ pub fn replaced_pods(view: &View, node: &NodeName, message: &ToServer) -> Vec<Co
     }
 }
 
-/// What follows from a message of an agent.
+/// The reaction to a message from an agent.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    /// Nothing but what [`Agents::hear`] notes.
+    /// Nothing beyond what [`Agents::record_message`] records.
     Nothing,
-    /// To send this message.
+    /// Send this message.
     Send(ToAgent),
-    /// To propose this command.
+    /// Propose this command.
     Propose(Command),
-    /// To end the session, for this reason.
+    /// Close the session, for this reason.
     End(&'static str),
 }
 
-/// What follows from a message that comes after the hello. [`Agents::hear`] comes first.
+/// The reaction to a message that arrives after the hello. [`Agents::record_message`] comes first.
 pub fn reply(view: &View, agents: &Agents, node: &NodeName, message: ToServer) -> Reply {
     if agent_reports::must_greet(view, node, &message) {
-        return Reply::End("deleted or taken for lost: should say hello again");
+        return Reply::End("node was deleted or marked unreachable; the agent must reconnect");
     }
     match message {
-        ToServer::Hello(_) => Reply::End("a second hello"),
+        ToServer::Hello(_) => Reply::End("duplicate hello message"),
         ToServer::Heartbeat(at) => Reply::Send(agents.contacts().answer(view, node, at)),
         message => {
             agent_reports::command(view, node, message).map_or(Reply::Nothing, Reply::Propose)

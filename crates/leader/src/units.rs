@@ -17,12 +17,12 @@ use state::{Command, View};
 /// The next work for a tip.
 #[derive(Clone, Debug)]
 pub enum UnitsWork {
-    /// To propose this command. A refusal ends the round.
+    /// Propose this command. A rejection ends the round.
     Propose(Command),
-    /// To find the units that the tip [`concerns`], and the objects of other units that they claim
-    /// ([`units::claims`]), and to note both with [`UnitsRound::set_due`].
+    /// Find the units that the tip [`concerns`], and the objects of other units that they claim
+    /// ([`units::claims`]), and record both with [`UnitsRound::set_due`].
     Compare,
-    /// To sync the tip for this unit.
+    /// Sync the tip for this unit.
     Sync {
         /// The unit.
         unit: DueUnit,
@@ -41,7 +41,7 @@ pub struct DueUnit {
     pub is_precaution: bool,
 }
 
-/// Takes a tip into the units of a source: creates, syncs and deletes units, and records the
+/// Applies a tip to the units of a source: creates, syncs and deletes units, and records the
 /// result.
 #[derive(Clone, Debug)]
 pub struct UnitsRound {
@@ -54,7 +54,7 @@ pub struct UnitsRound {
     claims: BTreeMap<String, BTreeSet<Key>>,
     taken: Arc<BTreeSet<Key>>,
     problems: Vec<Problem>,
-    /// Whether a folder exists again while its unit is being deleted.
+    /// Whether a directory exists again while its unit is being deleted.
     is_back: bool,
     has_failed: bool,
 }
@@ -90,7 +90,7 @@ impl UnitsRound {
         Self { step: Step::Record { is_refused: true }, problems, ..Self::new(source, tip) }
     }
 
-    /// The next work, if some is left. The View must show how the work before ended.
+    /// The next task, if one is left. The View must reflect the result of the previous task.
     pub fn next(&mut self, view: &View, now: Timestamp) -> Result<Option<UnitsWork>, ObjectError> {
         loop {
             if let Some(command) = self.commands.pop_front() {
@@ -131,7 +131,7 @@ impl UnitsRound {
                         true => TipOutcome::Refused(problems),
                         false => TipOutcome::Seen(problems),
                     };
-                    let record = units::ended(view, &self.source, (&self.tip.commit, now), ended)?;
+                    let record = units::ended(view, &self.source, &self.tip.commit, now, ended)?;
                     self.commands.extend(record);
                     self.step = Step::End;
                 }
@@ -146,14 +146,14 @@ impl UnitsRound {
         (self.due, self.claims) = (due, claims);
     }
 
-    /// Notes that a unit could not be synced. The others are synced all the same, and the tip is
-    /// not recorded, so that it is taken again.
+    /// Records that a unit could not be synced. The others are still synced, and the tip is not
+    /// recorded, so that it is retried.
     pub fn failed(&mut self) {
         self.has_failed = true;
     }
 
-    /// The next unit. Units that claim objects of other units wait until those have let them go;
-    /// when units wait for each other, the first of them goes on.
+    /// The next unit. Units that claim objects of other units wait until those have released them;
+    /// when units wait for each other, the first of them proceeds.
     fn pick(&mut self, view: &View) -> Option<DueUnit> {
         let is_free = |unit: &DueUnit| {
             let keys = self.claims.get(&unit.name).into_iter().flatten();
@@ -166,7 +166,7 @@ impl UnitsRound {
 
 /// Compares the files of a tip with those of an earlier commit.
 pub trait UnitFiles {
-    /// Whether the folder of a unit and the ignore rules are the same in the tip.
+    /// Whether the directory of a unit and the ignore rules are the same in the tip.
     fn is_same(&mut self, unit: &str, earlier: &CommitId) -> bool;
 
     /// Whether other files that the unit reads differ; `None` when it is not known what it reads.
@@ -177,7 +177,7 @@ pub trait UnitFiles {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Look {
     No,
-    /// A file outside the unit's folder may have changed.
+    /// A file outside the unit's directory may have changed.
     Maybe,
     Yes,
 }
@@ -201,7 +201,7 @@ pub fn concerns(
             looks.push((name, unit, need_of(view, name, unit, tip, is_new, files, now)));
         }
     }
-    // A commit may have been refused for objects that another unit has released since.
+    // A commit may have been rejected for objects that another unit has since released.
     let has_changes = looks.iter().any(|(.., need_of)| *need_of == Look::Yes);
     let is_due = |(name, unit, need_of): (&str, &GitSource, Look)| {
         let may_pass =

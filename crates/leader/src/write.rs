@@ -1,29 +1,29 @@
-//! The way of writes through the API to a commit that runs.
+//! Turns API writes into an applied commit.
 //!
-//! The writes edit the files of the running commit, and the push only succeeds on top of that
-//! commit. When the branch has moved, the leader first admits the new commits and then makes the
-//! same writes on them, so changes of other authors are kept
-//! (docs/adr/0021-writes-become-commits.md). An operational write that the branch cannot take now
-//! is applied first and pushed later (docs/adr/0075-unpushed-commits.md).
+//! The writes edit the files of the applied commit, and the push only succeeds on top of that
+//! commit. When the branch has moved, the leader first applies the new commits and then repeats the
+//! writes on them, so changes by other authors are kept (docs/adr/0021-writes-become-commits.md).
+//! An operational write that cannot be pushed now is applied first and pushed later
+//! (docs/adr/0075-unpushed-commits.md).
 
 use delivery::{freeze, unpushed};
 use kinds::{Commit, CommitState, GitSource};
 use model::{CommitFailure, CommitId, Problem};
 use state::{MAIN_SOURCE, View};
 
-/// Most pushes of one commit: each further one means that another push came between the fetch and
-/// the push of mainstay.
+/// Maximum pushes of one commit: each retry means that another push came between mainstay's fetch
+/// and its push.
 const PUSHES_MAX: usize = 10;
 
-/// The failure while there is no running commit to change.
-const NOTHING_YET: &str = "nothing was admitted from Git yet";
+/// The failure while there is no applied commit to change.
+const NOTHING_YET: &str = "no commit has been applied from Git yet";
 
-/// What the writes of a commit may do when the branch cannot take it.
+/// How the writes of a commit are handled when it cannot be pushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteKind {
     /// They fail.
     Change,
-    /// They change a Freeze, and are made on the commit that it holds.
+    /// They change a Freeze, and are made on the commit that it blocks.
     Freeze,
     /// They are applied without the branch.
     Operation,
@@ -32,28 +32,28 @@ pub enum WriteKind {
 /// The next work for a commit of writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteWork {
-    /// To fetch the branch, to sync its tip, and to call [`Writer::fetched`].
+    /// Fetch the branch, sync its tip, and call [`Writer::fetched`].
     Fetch,
-    /// To edit the files of this commit, to push the result on top of it, and to call
-    /// [`Writer::pushed`]. Without a commit, the push begins the branch.
+    /// Edit the files of this commit, push the result on top of it, and call [`Writer::pushed`].
+    /// Without a commit, the push creates the branch.
     Push(Option<CommitId>),
-    /// To edit the files of this commit, to admit the result as an unpushed commit, and to call
+    /// Edit the files of this commit, apply the result as an unpushed commit, and call
     /// [`Writer::pushed`].
     Apply(CommitId),
-    /// To sync the pushed commit.
+    /// Sync the pushed commit.
     Admit(CommitId),
-    /// To ask again when State has changed, and after a while to give up with this failure.
+    /// Check again when State has changed, and give up with this failure after a while.
     Wait(CommitFailure),
-    /// To report to the writers that this commit has their writes.
+    /// Report to the writers that this commit contains their writes.
     Answer(CommitId),
 }
 
-/// The end of a push.
+/// The result of a push.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PushEnd {
     /// The commit is on the branch.
     Done(CommitId),
-    /// The commit runs, and is pushed later.
+    /// The commit is applied, and is pushed later.
     Applied(CommitId),
     /// The files have the changes already.
     Nothing,
@@ -104,7 +104,9 @@ impl Writer {
             Step::Begin => Ok(WriteWork::Fetch),
             Step::Apply => self.base(view).map(WriteWork::Apply),
             Step::Fetch if self.pushes < PUSHES_MAX => Ok(WriteWork::Fetch),
-            Step::Fetch => Err(CommitFailure::not_now("the branch keeps moving: try again")),
+            Step::Fetch => Err(CommitFailure::not_now(
+                "the branch keeps being updated by other pushes; try again",
+            )),
             Step::Push => {
                 let Some(tip) = &self.tip else { return Ok(WriteWork::Push(None)) };
                 let base = self.base(view)?;
@@ -130,7 +132,8 @@ impl Writer {
         (self.tip, self.step) = (tip, Step::Push);
     }
 
-    /// Notes that a fetch or a push failed; returns the failure unless the writes can do without.
+    /// Records that a fetch or a push failed; returns the failure unless the writes can proceed
+    /// without it.
     pub fn failed(&mut self, failure: CommitFailure) -> Result<(), CommitFailure> {
         self.step = Step::Apply;
         match failure {
@@ -139,7 +142,7 @@ impl Writer {
         }
     }
 
-    /// Notes the end of a push.
+    /// Records the result of a push.
     pub fn pushed(&mut self, end: PushEnd) {
         self.pushes += 1;
         self.step = match end {
@@ -150,8 +153,8 @@ impl Writer {
         };
     }
 
-    /// The commit that the writes change: the running one. While a freeze holds the newest commit,
-    /// a write to a Freeze changes the newest one, so that it can end the freeze.
+    /// The commit that the writes change: the applied one. While a freeze blocks the latest commit,
+    /// a write to a Freeze changes the latest one, so that it can lift the freeze.
     pub fn base(&self, view: &View) -> Result<CommitId, CommitFailure> {
         let head = view.head().ok_or_else(|| CommitFailure::not_now(NOTHING_YET))?;
         let held =
@@ -160,7 +163,7 @@ impl Writer {
     }
 }
 
-/// Whether the last fetch from the main source got no answer.
+/// Whether the last fetch from the main source got no response.
 pub fn is_unreachable(view: &View) -> bool {
     let source = view.get::<GitSource>("", MAIN_SOURCE);
     let mut conditions = source.iter().flat_map(|source| &source.status.conditions);
@@ -177,12 +180,12 @@ fn held_rollback(view: &View) -> Option<CommitFailure> {
     let commits = &unpushed::of(view, MAIN_SOURCE)?.commits;
     let why = commits.iter().find_map(|commit| commit.held.as_ref())?;
     Some(CommitFailure::Forbidden(format!(
-        "the cluster runs a rollback that is not on the branch ({why}): push a fix, or push the \
-         rollback with `mainstay rollback`"
+        "the cluster has applied a rollback that is not on the branch ({why}); push a fix, or push the rollback \
+         with `mainstay rollback`"
     )))
 }
 
-/// What follows once a pushed commit was synced.
+/// The next task after a pushed commit was synced.
 fn after_sync(view: &View, commit: CommitId) -> Result<WriteWork, CommitFailure> {
     let is_head = view.head().is_some_and(|head| head.commit == commit);
     if is_head
@@ -195,20 +198,19 @@ fn after_sync(view: &View, commit: CommitId) -> Result<WriteWork, CommitFailure>
     if !problems.is_empty() {
         return Err(CommitFailure::Refused(problems));
     }
-    let late = format!("commit {} is pushed and not admitted yet", commit.short());
+    let late = format!("commit {} was pushed but has not been applied yet", commit.short());
     Ok(WriteWork::Wait(CommitFailure::not_now(late)))
 }
 
-/// The failure for a tip that is refused or held: a commit on top of it would be, too.
+/// The failure for a tip that is rejected or blocked: a commit on top of it would be too.
 fn obstacle(view: &View, tip: &CommitId) -> CommitFailure {
     let hold = view.get::<Commit>("", tip.as_str()).and_then(|known| known.status.hold.as_ref());
     if let Some(hold) = hold.filter(|_| is_held(view, tip)) {
-        let why =
-            format!("commit {} is the newest, and {}", tip.short(), freeze::hold_message(hold));
+        let why = format!("the latest commit ({}) is {}", tip.short(), freeze::hold_message(hold));
         return CommitFailure::Forbidden(why);
     }
     let message = format!(
-        "the newest commit of the branch, {}, was rejected: fix or revert it first",
+        "the latest commit on the branch ({}) was rejected; fix or revert it first",
         tip.short()
     );
     let first = Problem { message, ..Problem::default() };

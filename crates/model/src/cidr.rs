@@ -9,9 +9,9 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// An IP address as a number: of IPv4, of IPv6, or of either family ([`IpAddr`]).
+/// An IP address as a number: IPv4, IPv6, or either family ([`IpAddr`]).
 pub trait Address: Copy + Ord + fmt::Display + FromStr {
-    /// A range of such addresses in words, with an example.
+    /// A description of a range of such addresses, with an example.
     const FORM: &str;
 
     /// The number of bits: 32 or 128.
@@ -26,7 +26,7 @@ pub trait Address: Copy + Ord + fmt::Display + FromStr {
 }
 
 impl Address for Ipv4Addr {
-    const FORM: &str = "an IPv4 range; write it like 10.244.0.0/16";
+    const FORM: &str = "an IPv4 CIDR such as 10.244.0.0/16";
 
     fn width(self) -> u8 {
         32
@@ -43,7 +43,7 @@ impl Address for Ipv4Addr {
 }
 
 impl Address for Ipv6Addr {
-    const FORM: &str = "an IPv6 range; write it like fd00:10:244::/64";
+    const FORM: &str = "an IPv6 CIDR such as fd00:10:244::/64";
 
     fn width(self) -> u8 {
         128
@@ -59,7 +59,7 @@ impl Address for Ipv6Addr {
 }
 
 impl Address for IpAddr {
-    const FORM: &str = "a range of addresses; write it like 10.244.0.0/16 or fd00:10:244::/64";
+    const FORM: &str = "a CIDR such as 10.244.0.0/16 or fd00:10:244::/64";
 
     fn width(self) -> u8 {
         if self.is_ipv4() { 32 } else { 128 }
@@ -91,7 +91,7 @@ pub struct Cidr<A = Ipv4Addr> {
 
 /// A text that is not a range of these addresses.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not {}, with the host bits zero", A::FORM)]
+#[error("{text:?} is not {} (host bits must be zero)", A::FORM)]
 pub struct CidrError<A: Address = Ipv4Addr> {
     text: String,
     family: PhantomData<A>,
@@ -106,7 +106,7 @@ impl<A: Address> Cidr<A> {
         Self { base, prefix }
     }
 
-    /// The range with this address alone.
+    /// The range that contains only this address.
     pub fn single(address: A) -> Self {
         Self { base: address, prefix: address.width() }
     }
@@ -155,10 +155,10 @@ fn mask<A: Address>(address: A, prefix: u8) -> u128 {
     all & u128::MAX.checked_shl(host_bits).unwrap_or(0)
 }
 
-/// Pods have IPv6 addresses that end in their IPv4 address. So a node chooses one address for each
-/// pod, and whoever knows a node's IPv4 range also knows its IPv6 range.
+/// A pod's IPv6 address ends in its IPv4 address. A node therefore allocates one address per pod,
+/// and its IPv6 range can be derived from its IPv4 range.
 impl Cidr<Ipv6Addr> {
-    /// The longest prefix of a range with room for all IPv4 addresses.
+    /// The longest prefix of a range that can embed all IPv4 addresses.
     pub const EMBEDDING_PREFIX_MAX: u8 = 96;
 
     /// The address of this range that ends in an IPv4 address.
@@ -264,8 +264,7 @@ mod tests {
         let error = "fd00::1/64".parse::<Cidr<IpAddr>>().unwrap_err().to_string();
         assert_eq!(
             error,
-            "\"fd00::1/64\" is not a range of addresses; write it like 10.244.0.0/16 or \
-             fd00:10:244::/64, with the host bits zero"
+            "\"fd00::1/64\" is not a CIDR such as 10.244.0.0/16 or fd00:10:244::/64 (host bits must be zero)"
         );
     }
 

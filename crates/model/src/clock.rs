@@ -1,13 +1,13 @@
-//! The two clocks of a machine, and what they show together: that somebody has set one of them.
+//! The wall clock and uptime of a host, and the detection of wall-clock steps from the two.
 
 use std::time::Duration;
 
 use super::Timestamp;
 
-/// The smallest step that counts. The two clocks are not read at the same moment.
+/// The smallest step that is detected. The two clocks are not read at the same moment.
 const STEP_MS_MIN: i64 = 2_000;
 
-/// Most steps that are remembered. A clock is set a few times in the life of a process.
+/// Maximum number of recorded steps. A clock is stepped only a few times in the life of a process.
 const STEPS_MAX: usize = 16;
 
 /// Seconds by which the clocks of two machines may differ (docs/getting-started/requirements.md).
@@ -23,20 +23,20 @@ impl Timestamp {
 /// The time on both clocks of a machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clocks {
-    /// The wall clock, which somebody may set.
+    /// The wall clock, which can be stepped.
     pub now: Timestamp,
-    /// The time since a start, which nobody can set.
+    /// The monotonic time since a fixed start, which cannot be set.
     pub uptime: Duration,
 }
 
 impl Clocks {
-    /// The time on the wall clock when the uptime was `uptime`, as the wall clock counts now.
+    /// The wall-clock time at which the uptime was `uptime`, in terms of the current wall clock.
     pub fn time_at(self, uptime: Duration) -> Timestamp {
         let ago = self.uptime.saturating_sub(uptime).as_millis();
         Timestamp(self.now.0.saturating_sub(i64::try_from(ago).unwrap_or(i64::MAX)))
     }
 
-    /// The step of the wall clock since an earlier reading; `None` when nobody has set it.
+    /// The step of the wall clock since an earlier reading; `None` if it was not stepped.
     pub fn step_since(self, earlier: Self) -> Option<ClockStep> {
         let from = earlier.now + self.uptime.saturating_sub(earlier.uptime);
         ((self.now.0 - from.0).abs() >= STEP_MS_MIN).then_some(ClockStep { from, to: self.now })
@@ -46,14 +46,14 @@ impl Clocks {
 /// A jump of a wall clock, ahead or back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockStep {
-    /// What the clock would show without the step.
+    /// The time that the clock would show without the step.
     pub from: Timestamp,
-    /// What it shows.
+    /// The time that it shows.
     pub to: Timestamp,
 }
 
 impl ClockStep {
-    /// Changes a time that was noted before the step to what the clock calls it now.
+    /// Converts a time recorded before the step to the current clock.
     pub fn shift(self, at: &mut Timestamp) {
         at.0 = at.0.saturating_add(self.to.0 - self.from.0);
     }
@@ -64,10 +64,10 @@ impl ClockStep {
 pub struct ClockSteps(Vec<ClockStep>);
 
 impl ClockSteps {
-    /// The steps of a clock that nobody has set.
+    /// The steps of a clock that was never stepped.
     pub const NONE: &'static Self = &Self(Vec::new());
 
-    /// Notes a step.
+    /// Records a step.
     pub fn push(&mut self, step: ClockStep) {
         if self.0.len() == STEPS_MAX {
             self.0.remove(0);
@@ -75,10 +75,10 @@ impl ClockSteps {
         self.0.push(step);
     }
 
-    /// What the clock calls a past moment now, which it called `at` then.
+    /// Converts the past time `at`, as the clock showed it then, to the current clock.
     ///
-    /// A clock that was set back shows some times twice. Such a time counts as the later moment,
-    /// unless that is still to come: what is measured from it may end late, but never early.
+    /// A clock that was set back shows some times twice. Such a time is taken as the later moment,
+    /// unless that is in the future: an interval measured from it may end late, but never early.
     pub fn corrected(&self, mut at: Timestamp, now: Timestamp) -> Timestamp {
         for step in &self.0 {
             if at <= step.from && (step.to > step.from || at.is_future(now)) {
@@ -89,7 +89,7 @@ impl ClockSteps {
     }
 }
 
-/// Notices the steps of a wall clock between its readings.
+/// Detects the steps of a wall clock between its readings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClockWatch {
     last: Option<Clocks>,
@@ -97,7 +97,7 @@ pub struct ClockWatch {
 }
 
 impl ClockWatch {
-    /// Notes a reading. Returns whether the clock was set since the last one.
+    /// Records a reading. Returns whether the clock was stepped since the last one.
     pub fn note(&mut self, clocks: Clocks) -> bool {
         let step = self.last.replace(clocks).and_then(|last| clocks.step_since(last));
         step.inspect(|step| self.steps.push(*step)).is_some()

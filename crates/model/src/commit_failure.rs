@@ -1,4 +1,4 @@
-//! What the writer hears when a write through the API does not become a commit.
+//! The error returned to the client when an API write cannot be committed.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,18 +19,18 @@ pub enum CommitFailure {
     Gone,
     /// The object is in Git already.
     Exists,
-    /// The changed files would not be valid, or would not yield the wanted object.
+    /// The changed files would be invalid, or would not yield the desired object.
     Refused(Vec<Problem>),
-    /// The remote refuses the pushes of the cluster.
+    /// The remote denies the cluster's pushes.
     Forbidden(String),
     /// The cluster has reached its storage quota.
     OverQuota(String),
-    /// The remote or the leader does not answer.
+    /// The remote or the leader is unreachable.
     Unavailable(String),
 }
 
 impl CommitFailure {
-    /// A failure that a later attempt may not have.
+    /// A transient failure.
     pub fn not_now(why: impl ToString) -> Self {
         Self::Unavailable(why.to_string())
     }

@@ -16,7 +16,7 @@ pub fn explain(message: &str) -> String {
     let at = begins.iter().filter_map(|begin| words.find(begin)).min().unwrap_or(0);
     let (field, words) = words.split_at(at);
     let text = reworded(words).or_else(|| address(words)).unwrap_or_else(|| {
-        format!("it cannot be read ({words}): look at the indentation, quotes and colons there")
+        format!("parse error ({words}); check the indentation, quotes and colons")
     });
     match line {
         "" => format!("{field}{text}"),
@@ -32,13 +32,15 @@ fn address(words: &str) -> Option<String> {
         .or_else(|| reword("invalid IP address syntax", "an IP address, such as 10.0.0.1"))
 }
 
-/// Rewords one of serde's own sentences, which have no position; `None` for other texts.
+/// Rewords one of serde's own messages, which have no position; `None` for other text.
 pub fn reworded(words: &str) -> Option<String> {
     if words.contains("more than one document") {
-        return Some("there are several documents in it: keep one, and no `---` behind it".into());
+        return Some(
+            "multiple YAML documents are not allowed; keep one, with no `---` after it".into(),
+        );
     }
     if let Some(rest) = words.strip_prefix("missing field ") {
-        return Some(format!("{rest} is missing: add it"));
+        return Some(format!("{rest} is required"));
     }
     for sort in ["field", "variant"] {
         let prefix = format!("unknown {sort} ");
@@ -46,8 +48,8 @@ pub fn reworded(words: &str) -> Option<String> {
         let (name, known) = rest.split_once(", ").unwrap_or((rest, ""));
         let known = known.trim_start_matches("expected one of ").trim_start_matches("expected ");
         return Some(match known {
-            "" | "there are no fields" => format!("there is no {name} here: remove it"),
-            known => format!("there is no {name} here: write one of {known}"),
+            "" | "there are no fields" => format!("{name} is not allowed here; remove it"),
+            known => format!("{name} is not allowed here; expected one of {known}"),
         });
     }
     let wrong = words.strip_prefix("invalid type: ").or(words.strip_prefix("invalid value: "))?;
@@ -66,13 +68,13 @@ pub fn reworded(words: &str) -> Option<String> {
     Some(format!("expected {wanted}, found {found}{remedy}"))
 }
 
-/// A type of Rust in the words of YAML.
+/// Describes a Rust type in YAML terms.
 fn plain_type(wanted: &str) -> &str {
     match wanted {
         "u8" => "a whole number from 0 to 255",
         "u16" => "a whole number from 0 to 65535",
         "u32" => "a whole number from 0 to 4294967295",
-        "u64" | "usize" => "a whole number that is not negative",
+        "u64" | "usize" => "a non-negative whole number",
         "i32" => "a whole number from -2147483648 to 2147483647",
         "i64" => "a whole number",
         "f32" | "f64" => "a number",
@@ -91,12 +93,12 @@ mod tests {
         for (message, expected) in [
             (
                 "deserializing from YAML containing more than one document is not supported",
-                "there are several documents in it: keep one, and no `---` behind it",
+                "multiple YAML documents are not allowed; keep one, with no `---` after it",
             ),
-            ("missing field `url`", "`url` is missing: add it"),
+            ("missing field `url`", "`url` is required"),
             (
                 "source: unknown field `urll`, expected one of `url`, `path` at line 3 column 5",
-                "line 3: source: there is no `urll` here: write one of `url`, `path`",
+                "line 3: source: `urll` is not allowed here; expected one of `url`, `path`",
             ),
             (
                 "invalid type: integer `3`, expected a string",
@@ -112,8 +114,7 @@ mod tests {
             ),
             (
                 "did not find expected ',' or '}' at line 2 column 1, while parsing",
-                "line 2: it cannot be read (did not find expected ',' or '}'): look at the \
-                 indentation, quotes and colons there",
+                "line 2: parse error (did not find expected ',' or '}'); check the indentation, quotes and colons",
             ),
         ] {
             assert_eq!(explain(message), expected);

@@ -10,18 +10,17 @@ use serde::{Deserialize, Serialize};
 
 use super::{NodeName, Revision, Timestamp};
 
-/// Seconds from the renewal of a lease to its end. Shorter than the silence after which the leader
-/// gives up the pods of a node, and longer than the election of a leader or the restart of a
-/// server.
+/// Seconds from the renewal of a lease to its expiry. Shorter than the time after which the leader
+/// gives up the pods of an unreachable node, and longer than a leader election or a server restart.
 pub const FENCE_SECONDS: i64 = 120;
 
-/// Most seconds that a pod gets to stop after the end of the lease, even if its grace period is
+/// Maximum seconds that a pod gets to stop after the lease expires, even if its grace period is
 /// longer.
 pub const FENCE_STOP_SECONDS: i64 = 30;
 
 /// Seconds without a leader after which a witness confirms that it has none: five heartbeats. The
 /// leader's contact with a witness counts as unbroken while it has no gap of this length.
-pub const WITNESS_SILENCE_SECONDS: i64 = 15;
+pub const WITNESS_NO_CONTACT_SECONDS: i64 = 15;
 
 /// The nodes of which a majority can renew each other's leases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,31 +28,32 @@ pub const WITNESS_SILENCE_SECONDS: i64 = 15;
 pub struct Roster {
     /// The id of the cluster.
     pub cluster: String,
-    /// The revision of State at which the leader made this roster; a later roster has a higher one.
+    /// The revision of State at which the leader created this roster; a later roster has a higher
+    /// one.
     pub serial: Revision,
     /// The nodes.
     pub members: BTreeSet<NodeName>,
 }
 
-/// The smallest majority of so many nodes or servers.
+/// The smallest majority of `count` nodes or servers.
 pub fn majority(count: usize) -> usize {
     count / 2 + 1
 }
 
-/// The leader's answer to a heartbeat.
+/// The leader's response to a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Lease {
-    /// The time in the heartbeat, from which the lease counts.
+    /// The time in the heartbeat, at which the lease starts.
     pub heartbeat: Timestamp,
-    /// A number that the agent returns, by which the leader knows when it sent this lease.
+    /// A number that the agent echoes, from which the leader knows when it sent this lease.
     pub token: u64,
     /// The newest roster, until the agent has acknowledged it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roster: Option<Roster>,
 }
 
-/// An agent's answer to a [`Lease`]: the proof that it hears the leader.
+/// An agent's response to a [`Lease`]: proof that it receives the leader's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LeaseAck {
@@ -64,7 +64,7 @@ pub struct LeaseAck {
     pub roster: Option<Revision>,
 }
 
-/// The answer of a witness to another node.
+/// A witness's response to another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Testimony {
@@ -72,7 +72,7 @@ pub struct Testimony {
     pub cluster: String,
     /// Milliseconds since the witness last had a lease from a leader, or since its agent started.
     pub silence_ms: u64,
-    /// The witness's roster, if it is later than that of the node that asks.
+    /// The witness's roster, if it is later than that of the requesting node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub later_roster: Option<Roster>,
 }

@@ -7,7 +7,8 @@ use super::CommitId;
 /// Where a changed file of a new commit gets its content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FileSource {
-    /// The file is as in this commit, including its mode; it is removed if that commit lacks it.
+    /// The file is as in this commit, including its mode; it is removed if it is missing from that
+    /// commit.
     Commit(CommitId),
     /// The file has this content.
     Content(Vec<u8>),

@@ -11,7 +11,7 @@ use smol_str::SmolStr;
 pub struct CommitId(SmolStr);
 
 impl CommitId {
-    /// Parses a full id; abbreviations and upper case are refused.
+    /// Parses a full id; abbreviations and upper case are rejected.
     pub fn parse(text: &str) -> Option<Self> {
         let hex = text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
         (hex && matches!(text.len(), 40 | 64)).then(|| Self(text.into()))
@@ -37,7 +37,7 @@ impl fmt::Display for CommitId {
 impl TryFrom<String> for CommitId {
     type Error = String;
     fn try_from(text: String) -> Result<Self, String> {
-        Self::parse(&text).ok_or_else(|| format!("{text:?} is not a full commit id"))
+        Self::parse(&text).ok_or_else(|| format!("{text:?} is not a full commit ID"))
     }
 }
 
@@ -106,7 +106,8 @@ impl fmt::Display for CommitName {
 impl TryFrom<String> for CommitName {
     type Error = String;
     fn try_from(text: String) -> Result<Self, String> {
-        Self::parse(&text).ok_or_else(|| format!("{text:?} is neither a full id nor source.id"))
+        Self::parse(&text)
+            .ok_or_else(|| format!("{text:?} is neither a full commit ID nor <source>.<id>"))
     }
 }
 
@@ -116,12 +117,11 @@ impl From<CommitName> for String {
     }
 }
 
-/// The counter in State that every change of an object raises by one: Kubernetes'
-/// `resourceVersion`.
+/// The counter in State that every change of an object increments: Kubernetes' `resourceVersion`.
 ///
 /// All replicas have the same revision after the same entry. Each change has its own revision, and
 /// revisions only grow. An assignment takes the revision of its View as its generation, so that an
-/// agent can refuse an older assignment.
+/// agent can reject an older assignment.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -156,7 +156,9 @@ impl fmt::Debug for RequestId {
 impl TryFrom<String> for RequestId {
     type Error = String;
     fn try_from(text: String) -> Result<Self, String> {
-        u128::from_str_radix(&text, 16).map(Self).map_err(|e| format!("request id {text:?}: {e}"))
+        u128::from_str_radix(&text, 16)
+            .map(Self)
+            .map_err(|e| format!("invalid request ID {text:?}: {e}"))
     }
 }
 

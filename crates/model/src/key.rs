@@ -81,8 +81,8 @@ pub struct Collection {
 const RECENT_MAX: usize = 64;
 
 thread_local! {
-    /// A cache: a hash gives each collection its place, where it replaces any other. Only memory
-    /// and speed depend on what is found here.
+    /// A direct-mapped cache: a hash gives each collection its slot, where it replaces any other.
+    /// Its contents affect only memory use and speed.
     static RECENT: RefCell<[Option<Arc<Collection>>; RECENT_MAX]> =
         const { RefCell::new([const { None }; RECENT_MAX]) };
 }
@@ -113,7 +113,7 @@ impl Deref for KeyParts {
 
 impl Ord for KeyParts {
     fn cmp(&self, other: &Self) -> Ordering {
-        // Neighbours in a map mostly share their collection, which is seen without reading it.
+        // Neighbors in a map usually share their collection, which a pointer comparison detects.
         match self.collection == other.collection {
             true => self.name.cmp(&other.name),
             false => self.collection.cmp(&other.collection),
@@ -129,7 +129,7 @@ impl PartialOrd for KeyParts {
 
 /// A text that is not the path form of a key.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("{0:?} is not a key (Kind.group/namespace/name)")]
+#[error("{0:?} is not a valid object key (Kind.group/namespace/name)")]
 pub struct KeyError(String);
 
 impl Key {
@@ -248,8 +248,8 @@ mod tests {
         assert_eq!(size_of::<KeyParts>(), 32);
     }
 
-    /// What must not happen: a key gets the collection that has the same place among the recent
-    /// ones, or its order depends on what it shares.
+    /// Must not happen: a key gets another collection that has the same cache slot, or its order
+    /// depends on sharing.
     #[test]
     fn keys_keep_their_parts_and_order_among_many_collections() {
         let mut paths = Vec::new();

@@ -30,7 +30,7 @@ struct Inner {
     decoded: OnceBox<Decoded>,
 }
 
-/// What was decoded of an object.
+/// The decoded parts of an object.
 #[derive(Default)]
 struct Decoded {
     /// Empty when the typed view has the metadata too.
@@ -84,12 +84,12 @@ struct Span {
     end: u32,
 }
 
-/// Most bytes of a value that is looked for in the JSON. The search needs no preparation, and takes
-/// at most so many steps for each byte.
+/// Maximum length in bytes of a value that is searched for in the JSON. The search needs no
+/// preprocessing, and takes at most this many steps per byte.
 const SOUGHT_BYTES_MAX: usize = 128;
 
 impl Span {
-    /// A place of `part` in `text`, to which it is added when none is found.
+    /// The position of `part` in `text`; `part` is appended if it is not found.
     fn place(text: &mut Cow<'_, str>, part: &str) -> Result<Self, ObjectError> {
         let (all, sought) = (text.as_bytes(), part.as_bytes());
         let found = match sought {
@@ -136,7 +136,7 @@ pub enum ObjectError {
     /// A field of the object's identity is missing.
     #[error("{0} is required")]
     Missing(&'static str),
-    /// The JSON has more bytes than any limit of the API or of a commit lets through.
+    /// The JSON is larger than any limit of the API or of a commit allows.
     #[error("an object must be smaller than 4 GiB")]
     TooLarge,
 }
@@ -156,15 +156,15 @@ impl Object {
         Self::from_value(&serde_json::from_slice(json)?)
     }
 
-    /// Makes an object from a JSON value.
+    /// Creates an object from a JSON value.
     pub fn from_value(value: &Value) -> Result<Self, ObjectError> {
         Self::with_head(read(value)?, &serde_json::to_string(value)?)
     }
 
-    /// Makes an object from the [`bytes`](Self::bytes) of an earlier one. Only the metadata are
+    /// Creates an object from the [`bytes`](Self::bytes) of an earlier one. Only the metadata is
     /// decoded.
     pub fn from_canonical(json: &str) -> Result<Self, ObjectError> {
-        // `read` takes some times that the decoder of text refuses.
+        // `read` accepts some timestamps that the text decoder rejects.
         let head = serde_json::from_str(json).or_else(|_| read_slice(json.as_bytes()))?;
         Self::with_head(head, json)
     }
@@ -263,7 +263,7 @@ impl Object {
         self
     }
 
-    /// Makes an object from a typed one, which must have a name.
+    /// Creates an object from a typed one, which must have a name.
     #[inline(never)]
     pub fn of<T>(typed: &T) -> Result<Self, ObjectError>
     where
@@ -356,7 +356,7 @@ impl Object {
 
     /// The typed view, which is decoded at the first call and then kept. `None` when the object has
     /// another kind, or its bytes cannot be decoded as `T` (not possible in State, since
-    /// `state::apply` refuses such bytes).
+    /// `state::apply` rejects such bytes).
     pub fn view<T>(&self) -> Option<&T>
     where
         T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
@@ -461,7 +461,7 @@ mod tests {
         (has_meta, object.known_view().is_some())
     }
 
-    /// What must not happen: an object that gives other answers once its decoded view is dropped.
+    /// Must not happen: an object returns different values once its decoded view is dropped.
     #[test]
     fn dropped_decoded_views_are_decoded_again_on_demand() {
         let label = |object: &Object| object.meta().labels.clone().unwrap()["app"].clone();
@@ -492,7 +492,7 @@ mod tests {
         assert_eq!(serde_json::to_value(&object).unwrap(), value);
     }
 
-    /// What must not happen: a uid that almost matches everywhere takes the square of its length.
+    /// Must not happen: a uid that almost matches everywhere takes quadratic time.
     #[test]
     fn long_uid_is_stored_separately_without_a_quadratic_search() {
         let uid = "a".repeat(1 << 20) + "b";

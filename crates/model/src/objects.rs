@@ -65,8 +65,8 @@ impl Objects {
         self.of_kind::<T>(None).filter_map(Object::view)
     }
 
-    /// The keys of the objects that are new, changed or gone. What both sets share in memory is not
-    /// compared.
+    /// The keys of the objects that were added, changed or removed. Data that both sets share in
+    /// memory is not compared.
     pub fn changes_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Key> {
         earlier.0.diff(&self.0).map(|change| match change {
             DiffItem::Add(key, _) | DiffItem::Remove(key, _) => key,

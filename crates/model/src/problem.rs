@@ -1,29 +1,29 @@
-//! A mistake in a commit, with an explanation for the commit's author.
+//! An error in a commit, with an explanation for the commit's author.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A mistake (or a reason for a warning) in the files of a commit.
+/// An error or warning in the files of a commit.
 ///
-/// `Display` writes `apps/web.yaml:14: spec.replicas: must be greater than or equal to 0`.
+/// Displayed as `apps/web.yaml:14: spec.replicas: must be greater than or equal to 0`.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Problem {
-    /// Path inside the repository; empty when the problem belongs to no file.
+    /// The path of the file in the repository. Empty if the problem is not specific to a file.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub file: String,
-    /// Line in the file, from 1; 0 when the problem belongs to no line.
+    /// The line number in the file, starting at 1. 0 if the problem is not specific to a line.
     #[serde(default)]
     pub line: u32,
-    /// The field (`spec.template.spec.containers[0].image`); empty when the problem belongs to no
-    /// field.
+    /// The field path, such as `spec.template.spec.containers[0].image`. Empty if the problem is
+    /// not specific to a field.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub field: String,
-    /// The mistake, and how to fix it.
+    /// A description of the problem and how to fix it.
     pub message: String,
 }
 

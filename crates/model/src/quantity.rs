@@ -44,8 +44,8 @@ impl Quantity {
         Ok(Self(scaled.div_euclid(divisor) + i128::from(scaled.rem_euclid(divisor) != 0)))
     }
 
-    /// The quantity of a Kubernetes field. A text that cannot be parsed counts as zero; validation
-    /// has refused it before.
+    /// The quantity of a Kubernetes field. Text that cannot be parsed is treated as zero;
+    /// validation has already rejected it.
     pub fn of(text: &Text) -> Self {
         Self::parse(&text.0).unwrap_or_default()
     }

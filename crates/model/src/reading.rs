@@ -29,14 +29,14 @@ pub enum PathStep {
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct ReadError {
-    /// The mistake, in serde's words.
+    /// serde's error message.
     pub message: String,
-    /// The steps to the mistake, the last one first.
+    /// The path to the error, innermost step first.
     path: Vec<PathStep>,
 }
 
 impl ReadError {
-    /// The path from the whole value to the mistake.
+    /// The path from the root value to the error.
     pub fn path(&self) -> impl DoubleEndedIterator<Item = &PathStep> + ExactSizeIterator {
         self.path.iter().rev()
     }

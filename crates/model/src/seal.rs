@@ -1,4 +1,4 @@
-//! Sealed values: how Git, the log and State store a value that only its readers may see.
+//! Sealed values: how Git, the Raft log and State store a value that only its readers may see.
 
 use std::collections::BTreeSet;
 
@@ -6,33 +6,33 @@ use serde::{Deserialize, Serialize};
 
 use super::Object;
 
-/// The beginning of an encrypted value, in the format of SOPS.
+/// The prefix of an encrypted value, in the SOPS format.
 const MARK: &str = "ENC[AES256_GCM,";
 
 /// The text after [`MARK`] in a value of a SealedSecret.
 const BY_CONTROLLER: &str = "sealed-secret:";
 
 /// The annotation [`NAME`](Self::NAME) of a Secret or ConfigMap with encrypted values: the
-/// recipients that can open them, and the place to which they are bound.
+/// recipients that can decrypt them, and the scope to which they are bound.
 ///
 /// Only `render` writes this annotation, from a sealed file; users must not set it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seal {
     /// The key of the values, encrypted for each recipient.
     pub age: Vec<WrappedKey>,
-    /// The namespace in the file: the values cannot be opened in another one.
+    /// The namespace in the file: the values cannot be decrypted in another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
     /// The names of values that are under `stringData` in the file.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub text: BTreeSet<String>,
-    /// For values that the controller of SealedSecrets sealed: the place to which they are bound.
-    /// Then there are no other recipients.
+    /// For values sealed by the Sealed Secrets controller: the scope to which they are bound. Such
+    /// values have no other recipients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub controller: Option<SealScope>,
 }
 
-/// The places in which the values of a SealedSecret can be opened.
+/// The scope in which the values of a SealedSecret can be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum SealScope {

@@ -142,7 +142,7 @@ fn parse_requirement(part: &str) -> Result<Requirement, SelectorError> {
     }
 }
 
-/// Parses a value; the error for an operator in its place has Kubernetes' words.
+/// Parses a value; an operator in its place gives Kubernetes' error message.
 fn label_value(text: &str) -> Result<String, SelectorError> {
     let value = text.trim();
     match value.chars().find(|c| !is_of_label(*c)) {

@@ -2,9 +2,9 @@
 //!
 //! The agent connects and sends [`ToServer::Hello`]; after that, both sides send messages at any
 //! time. Each message is one frame: a length (4 bytes, big endian) and that many bytes of JSON, at
-//! most [`FRAME_BYTES_MAX`]. Both sides skip messages that they do not know, and a peer of another
-//! release has fields that they do not know. The first release ended the session at such a message,
-//! so an agent sends it only to servers that name it in their [`Welcome`].
+//! most [`FRAME_BYTES_MAX`]. Both sides skip unknown messages, and a peer of another release may
+//! send unknown fields. The first release closed the session on an unknown message, so an agent
+//! sends a newer message only to servers that list it in their [`Welcome`].
 
 use k8s_openapi::api::core::v1::{NodeStatus, PodStatus};
 use serde::{Deserialize, Serialize};
@@ -14,8 +14,9 @@ use super::{
     fencing::{Lease, LeaseAck},
 };
 
-/// Most bytes of one frame. A larger [`ToAgent::Desired`] is sent in parts. 16 MiB is several times
-/// the size of the largest object (1.5 MiB), and limits the memory that a hostile peer can use.
+/// Maximum size of one frame in bytes. A larger [`ToAgent::Desired`] is sent in parts. 16 MiB is
+/// several times the size of the largest object (1.5 MiB), and limits the memory that a hostile
+/// peer can use.
 pub const FRAME_BYTES_MAX: usize = 16 << 20;
 
 /// A message from a server to an agent.
@@ -27,11 +28,11 @@ pub enum ToAgent {
     /// The objects that the node needs, as a whole set or as a change.
     Desired(AssignmentUpdate),
     /// The server has received the agent's heartbeat with this time of the agent's clock (the
-    /// answer to [`ToServer::Heartbeat`]).
+    /// response to [`ToServer::Heartbeat`]).
     Heard(Timestamp),
-    /// The answer to a heartbeat for an agent that reads it ([`Hello::reads_leases`]).
+    /// The response to a heartbeat, for an agent that supports it ([`Hello::reads_leases`]).
     Lease(Lease),
-    /// The server stops or does not lead; the agent should connect to another server.
+    /// The server is stopping or is not the leader; the agent should connect to another server.
     Goodbye(String),
 }
 
@@ -46,9 +47,9 @@ pub struct Welcome {
     pub cluster: String,
     /// The range of all pods (`10.244.0.0/16`).
     pub cluster_cidr: String,
-    /// Addresses of all servers, for the time when the present one is gone.
+    /// Addresses of all servers, for when the current one becomes unavailable.
     pub servers: Vec<String>,
-    /// The messages that the server reads, besides those of the first release.
+    /// The messages that the server supports in addition to those of the first release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub messages: Vec<String>,
     /// The certificates of the CAs that the node must accept, PEM; the first one signs. The node
@@ -69,8 +70,8 @@ pub const LATER_MESSAGES: [&str; 1] = [STATIC_PODS];
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AssignmentUpdate {
-    /// The revision of the View from which this update was made. An agent refuses an update that is
-    /// older than the one on its disk.
+    /// The revision of the View from which this update was built. An agent rejects an update that
+    /// is older than the one on its disk.
     pub generation: Revision,
     /// Whether this update begins a whole new set (true) or changes the last one (false).
     pub whole: bool,
@@ -90,7 +91,7 @@ pub enum ToServer {
     Hello(Hello),
     /// The time of the agent's clock; sent every few seconds to show that the agent is running.
     Heartbeat(Timestamp),
-    /// The answer to [`ToAgent::Lease`].
+    /// The response to [`ToAgent::Lease`].
     LeaseAck(LeaseAck),
     /// The changes of pods since the last report.
     Pods(Vec<ObservedPod>),
@@ -100,8 +101,7 @@ pub enum ToServer {
     Programmed(Revision),
     /// Events for users.
     Events(Vec<ObservedEvent>),
-    /// All pods that the node runs by itself, from files of its machine. Sent when the servers show
-    /// others.
+    /// All static pods of the node. Sent when they differ from the servers' mirror pods.
     StaticPods(Vec<Object>),
     /// The pods of the agent's earlier cluster that still run. Sent once in a session with a server
     /// of another cluster, even when there are none.
@@ -197,7 +197,7 @@ pub struct NodeUsage {
 pub struct Use {
     /// Billionths of one CPU.
     pub cpu_nano: u64,
-    /// Bytes of memory, without caches that can be dropped at once.
+    /// Bytes of memory, excluding caches that can be reclaimed immediately.
     pub memory_bytes: u64,
 }
 

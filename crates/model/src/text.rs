@@ -13,11 +13,11 @@ const MARK: char = '\u{feff}';
 pub enum Encoding {
     /// UTF-8, with or without a byte-order mark.
     Utf8,
-    /// Two bytes for each letter, the low one first, as Windows writes them.
+    /// Two bytes per code unit, little-endian, as Windows writes them.
     Utf16Little,
-    /// Two bytes for each letter, the high one first.
+    /// Two bytes per code unit, big-endian.
     Utf16Big,
-    /// Four bytes for each letter, in either order.
+    /// Four bytes per character, in either byte order.
     Utf32,
 }
 
@@ -25,13 +25,14 @@ pub enum Encoding {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct TextError {
-    /// The line, from 1; 0 when the mistake belongs to no line.
+    /// The line number, starting at 1; 0 if the error is not specific to a line.
     pub line: u32,
     message: String,
 }
 
 impl Encoding {
-    /// Finds the encoding of bytes: by the byte-order mark, or else by zeros in the first letter.
+    /// Detects the encoding: from the byte-order mark, or else from zero bytes in the first
+    /// character.
     pub fn of(bytes: &[u8]) -> Self {
         match *bytes {
             [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Self::Utf32,
@@ -55,7 +56,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
         Encoding::Utf16Little => Cow::Owned(utf16(bytes, u16::from_le_bytes)?),
         Encoding::Utf16Big => Cow::Owned(utf16(bytes, u16::from_be_bytes)?),
         Encoding::Utf32 => {
-            let message = "the text is UTF-32, which is not read: save the file as UTF-8";
+            let message = "UTF-32 is not supported; save the file as UTF-8";
             return Err(TextError { line: 0, message: message.to_owned() });
         }
     };
@@ -76,8 +77,8 @@ fn utf8(bytes: &[u8]) -> Result<&str, TextError> {
         let at = error.valid_up_to();
         let breaks = bytes[..at].iter().filter(|byte| **byte == b'\n').count();
         let message = format!(
-            "the text is not UTF-8: the byte 0x{:02X} in this line is none of it (Windows-1252 or \
-             Latin-1 have such letters): save the file as UTF-8",
+            "invalid UTF-8: byte 0x{:02X} on this line (the file may be Windows-1252 or Latin-1); save the file \
+             as UTF-8",
             bytes[at]
         );
         TextError { line: u32::try_from(breaks + 1).unwrap_or(u32::MAX), message }
@@ -96,11 +97,10 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextError> {
     if rest.is_empty() { Ok(text) } else { Err(damaged(&text)) }
 }
 
-/// The error for a damaged letter after the readable beginning of a text.
+/// The error for an invalid character after the readable prefix of a text.
 fn damaged(before: &str) -> TextError {
     let breaks = before.matches('\n').count();
-    let message = "the text is UTF-16, and half a letter stands in this line: save the file as \
-                   UTF-8";
+    let message = "invalid UTF-16: incomplete character on this line; save the file as UTF-8";
     TextError { line: u32::try_from(breaks + 1).unwrap_or(u32::MAX), message: message.to_owned() }
 }
 
@@ -113,8 +113,8 @@ const ODD_SPACES: [char; 6] =
 pub fn odd_space(line: &str) -> Option<String> {
     let (at, found) = line.chars().enumerate().find(|(_, c)| ODD_SPACES.contains(c))?;
     Some(format!(
-        "character {} of this line looks like a space and is another one (U+{:04X}, a no-break \
-         space or the like, as web pages have them): type a space there",
+        "character {} on this line looks like a space but is U+{:04X} (a no-break space or similar, common in web \
+         pages); replace it with a regular space",
         at + 1,
         u32::from(found)
     ))
@@ -127,7 +127,7 @@ pub fn count_of(number: impl fmt::Display, thing: &str) -> String {
     format!("{number} {thing}{end}")
 }
 
-/// Most bytes of a file name on Linux, macOS and Windows.
+/// Maximum length of a file name in bytes on Linux, macOS and Windows.
 const FILE_NAME_BYTES_MAX: usize = 255;
 
 /// A text that is safe to print: control characters, which a terminal would take as commands,

@@ -5,7 +5,7 @@ use std::{fmt, ops, time::Duration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
 use serde::{Deserialize, Serialize};
 
-/// A time, in milliseconds since 1970 (UTC). Only shells read the clock; code that decides gets the
+/// A time, in milliseconds since 1970 (UTC). Only I/O code reads the clock; pure code takes the
 /// time as an argument.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

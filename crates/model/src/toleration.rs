@@ -20,8 +20,8 @@ pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     }
 }
 
-/// The time at which a pod has to leave its node because of the node's taints; `None` when the pod
-/// may stay. `after` gives the time at which so many seconds have passed since a stored time.
+/// The time at which a pod must be evicted because of its node's taints; `None` if the pod may
+/// stay. `after` returns the time at which a number of seconds have passed since a stored time.
 pub fn leaves_at(
     pod: &Pod,
     node: &Node,
@@ -32,7 +32,8 @@ pub fn leaves_at(
     evicting.filter_map(|taint| tolerated_until(pod, taint, &after)).min()
 }
 
-/// The shortest toleration that covers the taint decides; without one, the pod leaves at once.
+/// The shortest toleration that covers the taint applies; without one, the pod is evicted
+/// immediately.
 fn tolerated_until(
     pod: &Pod,
     taint: &Taint,
@@ -45,9 +46,9 @@ fn tolerated_until(
     }
     let seconds = covering.iter().filter_map(|t| t.toleration_seconds).min()?;
     let added = taint.time_added.as_ref().map(Timestamp::from).unwrap_or_default();
-    // The seconds of a pod that was placed after the taint start when the pod is placed, as in
-    // Kubernetes' taint manager. If they started with the taint, every successor on the same node
-    // would be evicted too, without end.
+    // For a pod scheduled after the taint was added, the toleration period starts at scheduling, as
+    // in Kubernetes' taint manager. If it started with the taint, every replacement on the same
+    // node would be evicted too, forever.
     let conditions = pod.status.iter().flat_map(|s| s.conditions.iter().flatten());
     let mut bound = conditions.filter(|c| c.type_ == "PodScheduled" && c.status == "True");
     let bound = bound.find_map(|c| c.last_transition_time.as_ref()).map(Timestamp::from);

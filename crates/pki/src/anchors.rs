@@ -36,7 +36,7 @@ pub enum TrustAnchors {
 #[derive(Debug, thiserror::Error)]
 pub enum AnchorError {
     /// The machine has no bundle.
-    #[error("this machine has no roots; install ca-certificates, or name caFile")]
+    #[error("no root CA certificates found on this host; install ca-certificates, or set caFile")]
     NoSystemBundle,
     /// A file cannot be read, or has no usable certificate.
     #[error("{}: {reason}", path.display())]
@@ -107,13 +107,13 @@ fn parse(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, AnchorError> {
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let certificates = certificates.map_err(|e| AnchorError::Content(e.to_string()))?;
     if certificates.is_empty() {
-        return Err(AnchorError::Content("it holds no certificate".to_owned()));
+        return Err(AnchorError::Content("no certificates found".to_owned()));
     }
     Ok(certificates)
 }
 
 /// Accepts a chain to the bundle, and, as Go does, a certificate that is itself in the bundle.
-/// `openssl req -x509` marks its certificates as CAs, which webpki refuses for a server.
+/// `openssl req -x509` marks its certificates as CAs, which webpki rejects for a server.
 #[derive(Debug)]
 struct BundleVerifier {
     certificates: Vec<CertificateDer<'static>>,

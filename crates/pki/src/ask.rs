@@ -1,8 +1,8 @@
-//! Sends one HTTP request and reads the answer: between servers, and from an agent or the command
-//! line to a server. No proxy is used.
+//! Sends one HTTP request and reads the response: between servers, and from an agent or the CLI to
+//! a server. No proxy is used.
 //!
-//! An answer counts as soon as its head has arrived, even if the peer closes the connection in the
-//! middle of the body.
+//! A response is returned once its headers have arrived, even if the peer closes the connection in
+//! the middle of the body.
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -24,18 +24,18 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 /// The limits of a request.
 #[derive(Clone, Copy, Debug)]
-pub struct AskLimits {
+pub struct RequestLimits {
     /// Time limit for the connection, including the TLS handshake.
     pub connect: Duration,
-    /// Time limit for the whole answer, including the connection.
+    /// Time limit for the whole response, including the connection.
     pub answer: Duration,
-    /// Most bytes of the answer's body.
+    /// Maximum size of the response body in bytes.
     pub bytes: usize,
 }
 
-/// The reason for a missing or incomplete answer.
+/// The reason for a missing or incomplete response.
 #[derive(Debug, thiserror::Error)]
-pub enum AskError {
+pub enum HttpRequestError {
     /// The address or the request is invalid: repeating the request does not help.
     #[error("{0}")]
     Malformed(String),
@@ -47,7 +47,7 @@ pub enum AskError {
     Unanswered(String),
 }
 
-/// The answer of a peer.
+/// The response of a peer.
 #[derive(Debug)]
 pub struct Answer {
     /// The HTTP status.
@@ -57,7 +57,7 @@ pub struct Answer {
     /// The body, as far as it arrived within the limits.
     pub beginning: Vec<u8>,
     /// Whether the body is complete, and otherwise the reason.
-    pub end: Result<(), AskError>,
+    pub end: Result<(), HttpRequestError>,
 }
 
 impl Answer {
@@ -66,13 +66,15 @@ impl Answer {
         let (head, mut body) = response.into_parts();
         let mut beginning = Vec::new();
         let reading = read_into(&mut beginning, &mut body, bytes_max);
-        let late = |_| AskError::Unanswered(format!("the answer did not end within {within:?}"));
+        let late = |_| {
+            HttpRequestError::Unanswered(format!("the response was not complete within {within:?}"))
+        };
         let end = timeout(within, reading).await.map_err(late).flatten();
         Self { status: head.status, headers: head.headers, beginning, end }
     }
 
     /// The body; an incomplete body is an error.
-    pub fn body(self) -> Result<Vec<u8>, AskError> {
+    pub fn body(self) -> Result<Vec<u8>, HttpRequestError> {
         self.end.map(|()| self.beginning)
     }
 }
@@ -81,92 +83,91 @@ async fn read_into(
     beginning: &mut Vec<u8>,
     body: &mut Incoming,
     bytes_max: usize,
-) -> Result<(), AskError> {
+) -> Result<(), HttpRequestError> {
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|e| unanswered("the answer broke off", &e))?;
+        let frame = frame.map_err(|e| unanswered("the response was interrupted", &e))?;
         let data = frame.into_data().unwrap_or_default();
         let room = bytes_max - beginning.len();
         beginning.extend_from_slice(&data[..data.len().min(room)]);
         if data.len() > room {
-            let text = format!("the answer has more than {bytes_max} bytes");
-            return Err(AskError::Unanswered(text));
+            let text = format!("the response exceeds {bytes_max} bytes");
+            return Err(HttpRequestError::Unanswered(text));
         }
     }
     Ok(())
 }
 
-/// Sends a request to the peer at `address` (`host:port`) and reads the answer. Without `tls` the
+/// Sends a request to the peer at `address` (`host:port`) and reads the response. Without `tls` the
 /// request is not encrypted. Redirects are not followed.
 pub async fn ask(
     tls: Option<Arc<ClientConfig>>,
     address: &str,
     request: Request<Bytes>,
-    limits: AskLimits,
-) -> Result<Answer, AskError> {
+    limits: RequestLimits,
+) -> Result<Answer, HttpRequestError> {
     let deadline = Instant::now() + limits.answer;
-    let late = |_| AskError::Unanswered(format!("no answer within {:?}", limits.answer));
+    let late = |_| HttpRequestError::Unanswered(format!("no response within {:?}", limits.answer));
     let opened = timeout_at(deadline, open(tls, address, request, limits.connect)).await;
     let response = opened.map_err(late).flatten()?;
     Ok(Answer::read(response, limits.bytes, deadline - Instant::now()).await)
 }
 
-/// Asks as [`ask`] does, over a connection that somebody else opened. The peer must show a
-/// certificate for `host`.
-pub async fn ask_over(
+/// As [`ask`], over an existing connection. The peer must present a certificate for `host`.
+pub async fn request_over(
     tls: Arc<ClientConfig>,
     host: &str,
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     request: Request<Bytes>,
-    limits: AskLimits,
-) -> Result<Answer, AskError> {
+    limits: RequestLimits,
+) -> Result<Answer, HttpRequestError> {
     let deadline = Instant::now() + limits.answer;
-    let late = |_| AskError::Unanswered(format!("no answer within {:?}", limits.answer));
+    let late = |_| HttpRequestError::Unanswered(format!("no response within {:?}", limits.answer));
     let asking = send_over(tls, host, stream, request.map(Full::new));
     let response = timeout_at(deadline, asking).await.map_err(late).flatten()?;
     Ok(Answer::read(response, limits.bytes, deadline - Instant::now()).await)
 }
 
-/// As [`ask_over`], with streamed bodies and without a time limit.
+/// As [`request_over`], with streamed bodies and without a time limit.
 pub async fn send_over<B>(
     tls: Arc<ClientConfig>,
     host: &str,
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     request: Request<B>,
-) -> Result<Response<Incoming>, AskError>
+) -> Result<Response<Incoming>, HttpRequestError>
 where
     B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     let name = ServerName::try_from(host.to_owned())
-        .map_err(|e| AskError::Malformed(format!("{host:?}: {e}")))?;
+        .map_err(|e| HttpRequestError::Malformed(format!("{host:?}: {e}")))?;
     let stream = TlsConnector::from(tls).connect(name, stream).await;
     let mut sender = converse(stream.map_err(|e| unreachable(&e))?).await?;
-    sender.send_request(request).await.map_err(|e| unanswered("no answer", &e))
+    sender.send_request(request).await.map_err(|e| unanswered("no response", &e))
 }
 
-/// Posts JSON to the server at `address` (`host:port`) and reads its answer.
+/// Posts JSON to the server at `address` (`host:port`) and reads its response.
 pub async fn post(
     tls: Arc<ClientConfig>,
     address: &str,
     path: &str,
     json: Vec<u8>,
-    limits: AskLimits,
-) -> Result<Answer, AskError> {
+    limits: RequestLimits,
+) -> Result<Answer, HttpRequestError> {
     let request = Request::post(path)
         .header(header::CONTENT_TYPE, "application/json")
         .header(header::ACCEPT, "application/json")
         .body(Bytes::from(json))
-        .map_err(|e| AskError::Malformed(format!("{path:?}: {e}")))?;
+        .map_err(|e| HttpRequestError::Malformed(format!("{path:?}: {e}")))?;
     ask(Some(tls), address, request, limits).await
 }
 
-/// Sends a request as [`ask`] does, and returns the answer as a stream. `connect` limits only the
-/// time for the connection, since a log that is followed has no end.
+/// Sends a request as [`ask`] does, and returns the response as a stream. `connect` limits only the
+/// time for the connection, since a followed log never ends.
 pub async fn open(
     tls: Option<Arc<ClientConfig>>,
     address: &str,
     request: Request<Bytes>,
     connect: Duration,
-) -> Result<Response<Incoming>, AskError> {
+) -> Result<Response<Incoming>, HttpRequestError> {
     send(tls, address, request.map(Full::new), connect).await
 }
 
@@ -176,12 +177,12 @@ pub async fn send<B>(
     address: &str,
     mut request: Request<B>,
     connect: Duration,
-) -> Result<Response<Incoming>, AskError>
+) -> Result<Response<Incoming>, HttpRequestError>
 where
     B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     let host = header::HeaderValue::from_str(address);
-    let host = host.map_err(|e| AskError::Malformed(format!("{address:?}: {e}")))?;
+    let host = host.map_err(|e| HttpRequestError::Malformed(format!("{address:?}: {e}")))?;
     request.headers_mut().entry(header::HOST).or_insert(host);
     let connecting = async {
         match tls {
@@ -189,48 +190,52 @@ where
             None => converse(reach(address).await?).await,
         }
     };
-    let late = |_| AskError::Unreachable(format!("no connection within {connect:?}"));
+    let late = |_| HttpRequestError::Unreachable(format!("connection timed out after {connect:?}"));
     let mut sender = timeout(connect, connecting).await.map_err(late).flatten()?;
-    sender.send_request(request).await.map_err(|e| unanswered("no answer", &e))
+    sender.send_request(request).await.map_err(|e| unanswered("no response", &e))
 }
 
-/// Connects to the server at `address` (`host:port`), which must show a certificate for that host.
-pub async fn dial(tls: Arc<ClientConfig>, address: &str) -> Result<TlsStream<TcpStream>, AskError> {
+/// Connects to the server at `address` (`host:port`), which must present a certificate for that
+/// host.
+pub async fn dial(
+    tls: Arc<ClientConfig>,
+    address: &str,
+) -> Result<TlsStream<TcpStream>, HttpRequestError> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
-        .map_err(|e| AskError::Malformed(format!("{address:?}: {e}")))?;
+        .map_err(|e| HttpRequestError::Malformed(format!("{address:?}: {e}")))?;
     let stream = reach(address).await?;
     TlsConnector::from(tls).connect(name, stream).await.map_err(|e| unreachable(&e))
 }
 
-pub(super) async fn reach(address: &str) -> Result<TcpStream, AskError> {
+pub(super) async fn reach(address: &str) -> Result<TcpStream, HttpRequestError> {
     let stream = TcpStream::connect(address).await.map_err(|e| unreachable(&e))?;
-    // Requests are small, and the caller waits for the answer.
+    // Requests are small, and the caller waits for the response.
     stream.set_nodelay(true).map_err(|e| unreachable(&e))?;
     Ok(stream)
 }
 
 pub(super) async fn converse<B>(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-) -> Result<SendRequest<B>, AskError>
+) -> Result<SendRequest<B>, HttpRequestError>
 where
     B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     let shaken = http1::handshake(TokioIo::new(stream)).await;
     let (sender, connection) = shaken.map_err(|e| unreachable(&e))?;
-    // The connection runs in a separate task, so that its end never overtakes an answer that has
-    // arrived. When the connection breaks, the answer reports the error. The task ends when no
-    // caller waits for an answer.
+    // The connection runs in a separate task, so that its closing never overtakes a response that
+    // has arrived. When the connection breaks, the response reports the error. The task exits when
+    // no caller waits for a response.
     tokio::spawn(async move { connection.with_upgrades().await.ok() });
     Ok(sender)
 }
 
-pub(super) fn unreachable(error: &dyn Error) -> AskError {
-    AskError::Unreachable(chain(error))
+pub(super) fn unreachable(error: &dyn Error) -> HttpRequestError {
+    HttpRequestError::Unreachable(chain(error))
 }
 
-pub(super) fn unanswered(what: &str, error: &dyn Error) -> AskError {
-    AskError::Unanswered(format!("{what}: {}", chain(error)))
+pub(super) fn unanswered(what: &str, error: &dyn Error) -> HttpRequestError {
+    HttpRequestError::Unanswered(format!("{what}: {}", chain(error)))
 }
 
 /// An error with its causes: the message of an HTTP error alone has little information.
@@ -248,11 +253,14 @@ mod tests {
 
     use super::*;
 
-    const LIMITS: AskLimits =
-        AskLimits { connect: Duration::from_secs(30), answer: Duration::from_secs(30), bytes: 8 };
+    const LIMITS: RequestLimits = RequestLimits {
+        connect: Duration::from_secs(30),
+        answer: Duration::from_secs(30),
+        bytes: 8,
+    };
 
-    /// Sends a request to a peer that reads it, answers with `text` and closes.
-    async fn answer(text: &'static str) -> Result<Answer, AskError> {
+    /// Sends a request to a peer that reads it, responds with `text` and closes.
+    async fn answer(text: &'static str) -> Result<Answer, HttpRequestError> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let peer = tokio::spawn(async move {
@@ -269,8 +277,8 @@ mod tests {
         answer
     }
 
-    /// What must not happen: an answer that has arrived is lost because its connection ends, so
-    /// that the request is repeated.
+    /// Must not happen: a response that has arrived is lost because its connection closes, so that
+    /// the request is repeated.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn received_response_is_returned_even_if_the_connection_closes() {
         for _ in 0..50 {
@@ -280,7 +288,9 @@ mod tests {
             assert_eq!((closed.status, closed.body().unwrap()), (StatusCode::OK, b"ok".to_vec()));
             let half = answer("HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\nok").await.unwrap();
             assert_eq!((half.status, &half.beginning[..]), (StatusCode::OK, &b"ok"[..]));
-            assert!(half.body().unwrap_err().to_string().starts_with("the answer broke off: "));
+            assert!(
+                half.body().unwrap_err().to_string().starts_with("the response was interrupted: ")
+            );
         }
     }
 
@@ -288,7 +298,7 @@ mod tests {
     async fn oversized_response_keeps_only_its_prefix() {
         let long = answer("HTTP/1.1 502 Bad\r\ncontent-length: 9\r\n\r\n123456789").await.unwrap();
         assert_eq!((long.status.as_u16(), &long.beginning[..]), (502, &b"12345678"[..]));
-        assert_eq!(long.body().unwrap_err().to_string(), "the answer has more than 8 bytes");
+        assert_eq!(long.body().unwrap_err().to_string(), "the response exceeds 8 bytes");
         let full = answer("HTTP/1.1 200 OK\r\ncontent-length: 8\r\n\r\n12345678").await.unwrap();
         assert_eq!(full.body().unwrap(), b"12345678");
     }
@@ -296,16 +306,16 @@ mod tests {
     /// The sender of a change must know whether the change may have happened.
     #[tokio::test]
     async fn unreachable_and_unanswered_requests_give_different_errors() {
-        assert!(matches!(answer("").await, Err(AskError::Unanswered(_))));
+        assert!(matches!(answer("").await, Err(HttpRequestError::Unanswered(_))));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let question = || Request::new(Bytes::new());
-        let soon = AskLimits { answer: Duration::from_millis(50), ..LIMITS };
+        let soon = RequestLimits { answer: Duration::from_millis(50), ..LIMITS };
         let late = ask(None, &address, question(), soon).await.unwrap_err();
-        assert!(matches!(late, AskError::Unanswered(_)), "{late}");
-        assert_eq!(late.to_string(), "no answer within 50ms");
+        assert!(matches!(late, HttpRequestError::Unanswered(_)), "{late}");
+        assert_eq!(late.to_string(), "no response within 50ms");
         drop(listener);
         let nobody = ask(None, &address, question(), LIMITS).await;
-        assert!(matches!(nobody, Err(AskError::Unreachable(_))), "{nobody:?}");
+        assert!(matches!(nobody, Err(HttpRequestError::Unreachable(_))), "{nobody:?}");
     }
 }

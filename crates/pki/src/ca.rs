@@ -29,26 +29,28 @@ pub(super) const BACKDATE: Duration = Duration::from_secs(300);
 /// One day in seconds.
 const DAY_SECONDS: i64 = 86_400;
 
-/// The reason why a certificate cannot be made or read.
+/// The reason why a certificate cannot be created or read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A key or certificate cannot be made, or a request is malformed.
+    /// A key or certificate cannot be created, or a request is malformed.
     #[error("certificate: {0}")]
     Certificate(#[from] rcgen::Error),
     /// A certificate request cannot be read, or is not signed with its own key.
-    #[error("request for a certificate: {0}")]
+    #[error("certificate signing request: {0}")]
     Request(String),
-    /// The key for tokens is not a P-256 key, or the machine has no random bits for a signature.
+    /// The token key is not a P-256 key, or no random bytes are available for a signature.
     #[error("signing tokens: {0}")]
     Signing(String),
-    /// A CA's key belongs to none of the certificates beside it.
-    #[error("the CA's key belongs to another certificate: copy ca.crt and ca.key of one server")]
+    /// A CA's key matches none of the accompanying certificates.
+    #[error(
+        "the CA key does not match the CA certificate; copy ca.crt and ca.key from the same server"
+    )]
     OtherKey,
     /// TLS cannot be set up from the given keys.
     #[error("TLS: {0}")]
     Tls(#[from] rustls::Error),
     /// PEM text has no block of the wanted type.
-    #[error("{what} holds no {kind}: {cause}")]
+    #[error("{what} contains no {kind}: {cause}")]
     Pem {
         /// The name of the file or message.
         what: String,
@@ -184,8 +186,8 @@ impl Ca {
         Ok(Self { certificate, key: key.serialize_pem() })
     }
 
-    /// Reads a CA from its PEM texts. There may be certificates of several CAs, as while the CA is
-    /// replaced: the one of `key` counts.
+    /// Reads a CA from its PEM texts. There may be certificates of several CAs, as during a CA
+    /// rotation: the one that matches `key` is used.
     pub fn from_pem(certificates: &str, key: &str) -> Result<Self, Error> {
         let pair = KeyPair::from_pem(key)?;
         let own = hash(&pair.subject_public_key_info());
@@ -277,7 +279,9 @@ fn key_of(csr: &str) -> Result<SubjectPublicKeyInfo, Error> {
     let der = der.map_err(|cause| wrong(cause.to_string()))?;
     let (_, request) =
         X509CertificationRequest::from_der(&der).map_err(|cause| wrong(cause.to_string()))?;
-    request.verify_signature().map_err(|_| wrong("it is not signed with its own key".into()))?;
+    request
+        .verify_signature()
+        .map_err(|_| wrong("the signature does not match its public key".into()))?;
     let key = request.certification_request_info.subject_pki.raw;
     Ok(SubjectPublicKeyInfo::from_der(key)?)
 }

@@ -18,7 +18,7 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::{
-    ask::{Answer, AskError, AskLimits, converse, reach, unanswered, unreachable},
+    ask::{Answer, HttpRequestError, RequestLimits, converse, reach, unanswered, unreachable},
     proxy::{Proxy, ProxySettings},
 };
 
@@ -30,7 +30,7 @@ pub struct ExternalClient {
 }
 
 impl ExternalClient {
-    /// A client with the proxies of the environment. Without `tls` it refuses `https://`.
+    /// A client with the proxies of the environment. Without `tls` it rejects `https://`.
     pub fn new(tls: Option<Arc<ClientConfig>>) -> Self {
         Self { tls, proxies: ProxySettings::from_environment() }
     }
@@ -39,10 +39,11 @@ impl ExternalClient {
     pub async fn ask(
         &self,
         request: Request<Bytes>,
-        limits: AskLimits,
-    ) -> Result<Answer, AskError> {
+        limits: RequestLimits,
+    ) -> Result<Answer, HttpRequestError> {
         let deadline = Instant::now() + limits.answer;
-        let late = |_| AskError::Unanswered(format!("no answer within {:?}", limits.answer));
+        let late =
+            |_| HttpRequestError::Unanswered(format!("no response within {:?}", limits.answer));
         let sending = self.send(request.map(Full::new), limits.connect);
         let response = timeout_at(deadline, sending).await.map_err(late).flatten()?;
         Ok(Answer::read(response, limits.bytes, deadline - Instant::now()).await)
@@ -54,7 +55,7 @@ impl ExternalClient {
         &self,
         mut request: Request<B>,
         connect: Duration,
-    ) -> Result<Response<Incoming>, AskError>
+    ) -> Result<Response<Incoming>, HttpRequestError>
     where
         B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
@@ -62,7 +63,7 @@ impl ExternalClient {
         let (scheme, tls, default_port) = match (url.scheme_str(), &self.tls) {
             (Some("https"), Some(tls)) => ("https", Some(tls.clone()), 443),
             (Some("http"), _) => ("http", None, 80),
-            _ => return Err(AskError::Malformed("the URL's scheme is not supported".to_owned())),
+            _ => return Err(HttpRequestError::Malformed("unsupported URL scheme".to_owned())),
         };
         let (host, port) = (url.host().unwrap_or_default(), url.port_u16().unwrap_or(default_port));
         let proxy = self.proxies.select(scheme, host, port).map_err(|e| unreachable(&e))?;
@@ -80,21 +81,26 @@ impl ExternalClient {
                 open_tunnel(&mut stream, proxy, &target).await?;
             }
             let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
-                .map_err(|e| AskError::Malformed(format!("{host:?}: {e}")))?;
+                .map_err(|e| HttpRequestError::Malformed(format!("{host:?}: {e}")))?;
             let stream = TlsConnector::from(tls).connect(name, stream).await;
             converse(stream.map_err(|e| unreachable(&e))?).await
         };
-        let late = |_| AskError::Unreachable(format!("no connection within {connect:?}"));
+        let late =
+            |_| HttpRequestError::Unreachable(format!("connection timed out after {connect:?}"));
         let mut sender = timeout(connect, connecting).await.map_err(late).flatten()?;
-        sender.send_request(request).await.map_err(|e| unanswered("no answer", &e))
+        sender.send_request(request).await.map_err(|e| unanswered("no response", &e))
     }
 }
 
 /// Sets `Host`. A proxy that forwards the request gets the whole URL and its credentials; a server
 /// gets only the path.
-fn set_target<B>(request: &mut Request<B>, forwarder: Option<&Proxy>) -> Result<(), AskError> {
-    let value =
-        |text: &str| HeaderValue::from_str(text).map_err(|e| AskError::Malformed(e.to_string()));
+fn set_target<B>(
+    request: &mut Request<B>,
+    forwarder: Option<&Proxy>,
+) -> Result<(), HttpRequestError> {
+    let value = |text: &str| {
+        HeaderValue::from_str(text).map_err(|e| HttpRequestError::Malformed(e.to_string()))
+    };
     let authority = request.uri().authority().map_or("", |authority| authority.as_str());
     let host = value(authority.rsplit('@').next().unwrap_or_default())?;
     request.headers_mut().entry(header::HOST).or_insert(host);
@@ -108,7 +114,11 @@ fn set_target<B>(request: &mut Request<B>, forwarder: Option<&Proxy>) -> Result<
     Ok(())
 }
 
-async fn open_tunnel(stream: &mut TcpStream, proxy: &Proxy, target: &str) -> Result<(), AskError> {
+async fn open_tunnel(
+    stream: &mut TcpStream,
+    proxy: &Proxy,
+    target: &str,
+) -> Result<(), HttpRequestError> {
     let request = proxy.tunnel_request(target);
     stream.write_all(request.as_bytes()).await.map_err(|e| proxy_failure(proxy, &e))?;
     let mut response = Vec::new();
@@ -118,8 +128,8 @@ async fn open_tunnel(stream: &mut TcpStream, proxy: &Proxy, target: &str) -> Res
     Ok(())
 }
 
-fn proxy_failure(proxy: &Proxy, error: &dyn Error) -> AskError {
-    AskError::Unreachable(format!("the proxy {}: {error}", proxy.address()))
+fn proxy_failure(proxy: &Proxy, error: &dyn Error) -> HttpRequestError {
+    HttpRequestError::Unreachable(format!("proxy {}: {error}", proxy.address()))
 }
 
 #[cfg(test)]
@@ -132,8 +142,11 @@ mod tests {
     use super::*;
     use crate::TrustAnchors;
 
-    const LIMITS: AskLimits =
-        AskLimits { connect: Duration::from_secs(60), answer: Duration::from_secs(60), bytes: 8 };
+    const LIMITS: RequestLimits = RequestLimits {
+        connect: Duration::from_secs(60),
+        answer: Duration::from_secs(60),
+        bytes: 8,
+    };
     const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
     const LOGIN: &str = "proxy-authorization: basic yw5uonbacw==\r\n";
 
@@ -170,7 +183,7 @@ mod tests {
         anchors: &TrustAnchors,
         response: &'static str,
         tls: Option<TlsAcceptor>,
-    ) -> (Result<Answer, AskError>, JoinHandle<Vec<String>>) {
+    ) -> (Result<Answer, HttpRequestError>, JoinHandle<Vec<String>>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let proxy = format!("http://ann:p%40s@{}", listener.local_addr().unwrap());
         let serving = tokio::spawn(async move {
@@ -222,12 +235,12 @@ mod tests {
     async fn proxy_rejection_error_includes_a_hint() {
         let anchors = self_signed(|_| {}).0;
         for (response, advice) in
-            [("HTTP/1.1 407 No\r\n\r\n", "login"), ("HTTP/1.1 403 No\r\n\r\n", "NO_PROXY")]
+            [("HTTP/1.1 407 No\r\n\r\n", "credentials"), ("HTTP/1.1 403 No\r\n\r\n", "NO_PROXY")]
         {
             let error =
                 through_proxy("https://host.test/", &anchors, response, None).await.0.unwrap_err();
             assert!(
-                matches!(&error, AskError::Unreachable(why) if why.contains(advice)),
+                matches!(&error, HttpRequestError::Unreachable(why) if why.contains(advice)),
                 "{error}"
             );
         }

@@ -19,15 +19,15 @@ const TOKEN_KEY: &str = "sa.key";
 /// The separator between key and certificate in the file of an unfinished replacement.
 const BETWEEN: &str = "\n----- and -----\n";
 
-/// The `pki` folder of a server, an agent or a user. It has `ca.crt`, and `<name>.crt` with
-/// `<name>.key` for each certificate; the folder of a server also has `ca.key` and `sa.key`.
+/// The `pki` directory of a server, an agent or a user. It contains `ca.crt`, and `<name>.crt` with
+/// `<name>.key` for each certificate; a server's directory also contains `ca.key` and `sa.key`.
 #[derive(Clone, Debug)]
 pub struct KeyFiles {
     dir: PathBuf,
 }
 
 impl KeyFiles {
-    /// The key files in a folder, which is created by the first write.
+    /// The key files in a directory, which is created by the first write.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self { dir: dir.into() }
     }
@@ -48,8 +48,8 @@ impl KeyFiles {
         Ca::from_pem(&self.read("ca.crt")?, &self.read("ca.key")?)
     }
 
-    /// Reads the key that signs tokens, and creates it in the folder of an older cluster without
-    /// one; servers only.
+    /// Reads the key that signs tokens, and creates it if an older cluster's directory has none;
+    /// servers only.
     pub fn token_key(&self) -> Result<TokenKey, Error> {
         if self.path(TOKEN_KEY).exists() {
             return TokenKey::from_pem(&self.read(TOKEN_KEY)?);
@@ -110,7 +110,7 @@ impl KeyFiles {
         self.write("ca.crt", ca.certificate())
     }
 
-    /// Makes another CA sign, and accepts the CAs of `roots` alone. A crash at any moment leaves a
+    /// Replaces the signing CA, and trusts only the CAs in `roots`. A crash at any moment leaves a
     /// key with its certificate.
     pub fn replace_ca(&self, ca: &Ca, roots: &str) -> Result<(), Error> {
         let before = self.ca_certificate()?;
@@ -177,11 +177,10 @@ impl KeyFiles {
     }
 }
 
-/// Creates the folder of a server or an agent, or restricts an existing one, so that only its owner
-/// may enter it and read the files directly in it.
+/// Creates the directory of a server or an agent, or restricts an existing one, so that only its
+/// owner may enter it and read the files directly in it.
 ///
-/// A folder that every user may write to, such as `/tmp`, is shared on purpose and is left as it
-/// is.
+/// A world-writable directory, such as `/tmp`, is shared on purpose and is left unchanged.
 pub fn private_dir(dir: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let close = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode));

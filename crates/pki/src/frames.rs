@@ -32,7 +32,7 @@ async fn next_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<
         Err(e) => return Err(e),
     };
     if length > FRAME_BYTES_MAX {
-        let text = format!("a frame of {length} bytes; {FRAME_BYTES_MAX} are allowed");
+        let text = format!("frame of {length} bytes exceeds the limit of {FRAME_BYTES_MAX}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     // The buffer grows with the bytes that arrive, not with the length that the peer announces.
@@ -68,7 +68,7 @@ pub async fn write_frame(
 ) -> io::Result<()> {
     let frame = serde_json::to_vec(message)?;
     if frame.len() > FRAME_BYTES_MAX {
-        let text = format!("a frame of {} bytes; {FRAME_BYTES_MAX} are allowed", frame.len());
+        let text = format!("frame of {} bytes exceeds the limit of {FRAME_BYTES_MAX}", frame.len());
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
     let length = u32::try_from(frame.len()).unwrap_or(u32::MAX);
@@ -87,8 +87,8 @@ mod tests {
 
     use super::*;
 
-    /// Must not happen: a message of a later release ends the session, which begins again without
-    /// end, and the node's pods move.
+    /// Must not happen: a message of a later release closes the session, which reconnects forever,
+    /// and the node's pods are rescheduled.
     #[tokio::test]
     async fn messages_of_a_later_release_are_skipped() {
         let (mut there, mut here) = tokio::io::duplex(1 << 16);

@@ -1,7 +1,7 @@
-//! The identity with which servers pass requests on to extension API servers.
+//! The identity with which servers proxy requests to extension API servers.
 //!
-//! An extension server believes the `X-Remote-*` headers of whoever shows a certificate of the
-//! front-proxy CA. That CA is therefore not the cluster's, and signs nothing else. Its key is
+//! An extension server trusts the `X-Remote-*` headers of any client that presents a certificate of
+//! the front-proxy CA. That CA is therefore not the cluster's, and signs nothing else. Its key is
 //! derived from the key of the cluster's CA, so every server has it without storing it
 //! (docs/adr/0077-api-aggregation.md).
 
@@ -26,7 +26,7 @@ use super::{
 /// The common name of the front proxy's certificate, as with kubeadm.
 pub const FRONT_PROXY_USER: &str = "front-proxy-client";
 
-/// The text from which the key is derived, so that the CA's key has a separate one for each use.
+/// The key derivation label, so that each use of the CA's key gets a separate key.
 const PURPOSE: &[u8] = b"mainstay: front-proxy CA";
 
 /// The bytes of a PKCS #8 document before the seed of an Ed25519 key (RFC 8410, section 7).
@@ -60,8 +60,8 @@ impl FrontProxyCa {
         Ok(self.params.self_signed(&self.key)?.pem())
     }
 
-    /// A TLS client that verifies servers as `verifying` does, and shows a certificate of the front
-    /// proxy. Its key exists only in the returned value.
+    /// A TLS client that verifies servers as `verifying` does, and presents a front-proxy
+    /// certificate. Its key exists only in the returned value.
     pub fn client(&self, verifying: &ClientConfig) -> Result<Arc<ClientConfig>, Error> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
@@ -91,7 +91,9 @@ mod tests {
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
-    use crate::{AskError, Leaf, TrustAnchors, client_unverified, identity, send_over, server};
+    use crate::{
+        HttpRequestError, Leaf, TrustAnchors, client_unverified, identity, send_over, server,
+    };
 
     const HOST: &str = "adapter.metrics.svc";
 
@@ -110,7 +112,7 @@ mod tests {
         serving: &Ca,
         accepted: &str,
         client: Arc<ClientConfig>,
-    ) -> Result<String, AskError> {
+    ) -> Result<String, HttpRequestError> {
         let names = vec![HOST.to_owned()];
         let leaf = Leaf { common_name: HOST.to_owned(), names, days: 1, ..Leaf::default() };
         let config = server(accepted, &serving.issue(&leaf, now()).unwrap(), &[]).unwrap();

@@ -33,7 +33,7 @@ struct Inner {
     random: SystemRandom,
 }
 
-/// The public half of a [`TokenKey`]. It also verifies the tokens of a key that signs no more.
+/// The public half of a [`TokenKey`]. It also verifies the tokens of a retired key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenVerifier {
     /// The id by which other programs find the key.
@@ -74,7 +74,8 @@ impl TokenKey {
     pub fn sign(&self, claims: &[u8]) -> Result<String, Error> {
         let signed = format!("{}.{}", self.0.verifier.header, BASE64.encode(claims));
         let signature = self.0.pair.sign(&self.0.random, signed.as_bytes());
-        let signature = signature.map_err(|_| Error::Signing("no random bits".to_owned()))?;
+        let signature =
+            signature.map_err(|_| Error::Signing("cannot generate random bytes".to_owned()))?;
         Ok(format!("{signed}.{}", BASE64.encode(signature)))
     }
 
@@ -155,7 +156,7 @@ mod tests {
         let other_server = TokenKey::from_pem(key.pem()).unwrap();
         assert_eq!(other_server.open(&token).as_deref(), Some(CLAIMS));
         assert_eq!(TokenKey::generate().unwrap().open(&token), None, "another cluster");
-        // A key that signs no more is kept by its public half alone.
+        // Only the public half of a retired key is kept.
         let kept = TokenVerifier::from_public(&key.public()).unwrap();
         assert_eq!((&kept, kept.open(&token).as_deref()), (key.verifier(), Some(CLAIMS)));
         assert_eq!(TokenVerifier::from_public(&json!({ "kid": "x", "x": "AA", "y": "AA" })), None);

@@ -1,11 +1,11 @@
 #![expect(clippy::disallowed_methods, reason = "I/O: reads and writes key files, reads the clock")]
 //! Identities: the cluster's CA, the certificates that it signs, the key that signs tokens, tokens
-//! that identity providers have signed, and mutual TLS between all parts; also [`ask()`], with
-//! which every part sends its requests.
+//! that identity providers have signed, and mutual TLS between all components; also [`ask()`], with
+//! which every component sends its requests.
 //!
 //! In: names and key files. Out: certificates, rustls configurations, the [`Identity`] of a peer,
-//! and a peer's answers. Used by `server`, `agent` and `cli`. Never here: permissions and the
-//! claims of tokens (`api` decides on both), records of join tokens (`server::membership::join`).
+//! and a peer's responses. Used by `server`, `agent` and `cli`. Not here: permissions and token
+//! claims (`api` decides on both), and join token records (`server::membership::join`).
 //!
 //! Inside the cluster only TLS 1.3 is supported. As in Kubernetes, the CN of a certificate is the
 //! user, and each O is a group. Hosts outside the cluster are reached by [`ExternalClient`].
@@ -30,7 +30,9 @@ mod tls;
 mod unverified;
 
 pub use anchors::{AnchorError, TrustAnchors};
-pub use ask::{Answer, AskError, AskLimits, ask, ask_over, dial, open, post, send, send_over};
+pub use ask::{
+    Answer, HttpRequestError, RequestLimits, ask, dial, open, post, request_over, send, send_over,
+};
 pub use ca::{Ca, CertifiedKey, Error, Leaf, Request, Terms, Usage, ca_hash, hex};
 pub use external::ExternalClient;
 pub use files::{KeyFiles, private_dir, write_private};

@@ -28,8 +28,9 @@ pub(super) fn renamed(
     organizations: &[String],
     key: &KeyPair,
 ) -> Result<Vec<u8>, Error> {
-    let (mut parts, algorithm) = taken_apart(certificate)
-        .map_err(|cause| Error::Request(format!("our own certificate: {cause}")))?;
+    let (mut parts, algorithm) = taken_apart(certificate).map_err(|cause| {
+        Error::Request(format!("cannot parse the generated certificate: {cause}"))
+    })?;
     parts[SUBJECT] = subject(common_name, organizations);
     let body = yasna::construct_der(|writer| {
         writer.write_sequence(|writer| {

@@ -9,7 +9,7 @@ use std::{
 use hyper::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
 
-/// Most bytes of the head of a proxy's response to `CONNECT`; real ones have a few hundred.
+/// Maximum header size in bytes of a proxy's response to `CONNECT`; real ones have a few hundred.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// Domains that are never reached through a proxy: this machine, and Services.
@@ -34,13 +34,15 @@ pub struct Proxy {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProxyError {
     /// The variable with this name has an unsupported value, which may contain a password.
-    #[error("{0} is not the address of an HTTP proxy: write http://[user:password@]host:port")]
+    #[error("{0} is not a valid HTTP proxy URL; use http://[user:password@]host:port")]
     Variable(&'static str),
-    /// The proxy wants other credentials.
-    #[error("the proxy {0} requires a valid login: write http://user:password@host:port")]
+    /// The proxy requires valid credentials.
+    #[error("proxy {0} requires valid credentials; use http://user:password@host:port")]
     Login(String),
     /// The proxy did not open the tunnel.
-    #[error("the proxy {address} answered {status:?}; allow the host there, or add it to NO_PROXY")]
+    #[error(
+        "proxy {address} responded with {status:?}; allow the host in the proxy, or add it to NO_PROXY"
+    )]
     Refusal {
         /// The proxy's host and port.
         address: String,

@@ -24,10 +24,10 @@ pub fn root_hashes(roots: &str) -> Vec<String> {
 }
 
 /// The CAs that a peer accepts, as [`root_hashes`]; the one that signed the peer's own certificate
-/// comes first. `chain` has the certificates that the peer has shown.
+/// comes first. `chain` has the certificates that the peer presented.
 ///
-/// Each machine shows them with its certificate, so that a joining machine can check the hash, and
-/// so that servers see who accepts a new CA.
+/// Each host presents them with its certificate, so that a joining host can check the hash, and so
+/// that servers see which peers accept a new CA.
 pub fn shown_roots(chain: &[CertificateDer<'_>]) -> Vec<String> {
     chain.iter().skip(1).filter_map(ca_hash).collect()
 }

@@ -13,7 +13,7 @@ pub struct RsaTokenKey(RsaKeyPair);
 
 /// The key cannot sign.
 #[derive(Debug, thiserror::Error)]
-#[error("it is not an unencrypted private RSA key of 2048 to 4096 bits in PEM format")]
+#[error("expected an unencrypted RSA private key of 2048 to 4096 bits in PEM format")]
 pub struct RsaKeyError;
 
 impl RsaTokenKey {

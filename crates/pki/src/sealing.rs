@@ -1,4 +1,4 @@
-//! Texts that only the owners of the CA's key can read, which are the servers.
+//! Encrypts data so that only the holders of the CA's key, the servers, can read it.
 
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
@@ -8,13 +8,13 @@ use ring::{
 
 use super::ca::{Ca, Error};
 
-/// The text from which the key is made, so that the CA's key has a separate one for each use.
+/// The key derivation label, so that each use of the CA's key gets a separate key.
 const USE: &[u8] = b"mainstay: sealed for servers";
 
 impl Ca {
-    /// Encrypts a text for everybody who has the CA's key.
+    /// Encrypts data for all holders of the CA's key.
     pub fn seal(&self, text: &[u8]) -> Result<Vec<u8>, Error> {
-        let failed = |_| Error::Signing("no random bits".to_owned());
+        let failed = |_| Error::Signing("cannot generate random bytes".to_owned());
         let mut nonce = [0; NONCE_LEN];
         SystemRandom::new().fill(&mut nonce).map_err(failed)?;
         let mut sealed = text.to_vec();
@@ -24,7 +24,7 @@ impl Ca {
         Ok([&nonce[..], &sealed].concat())
     }
 
-    /// Decrypts what [`seal`](Self::seal) made with the same CA; `None` for everything else.
+    /// Decrypts the output of [`seal`](Self::seal) with the same CA; `None` for anything else.
     pub fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
         let (nonce, text) = sealed.split_first_chunk::<NONCE_LEN>()?;
         let mut text = text.to_vec();

@@ -15,24 +15,24 @@ use jsonwebtoken::{
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// Most keys of an issuer that are read. Issuers have two or three; a token without a key id is
-/// tried with each.
+/// Maximum number of keys read from an issuer. Issuers have two or three; a token without a key id
+/// is tried with each.
 const KEYS_MAX: usize = 64;
 
 /// The reason why a token is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
-    /// The text is not a signed token, or its header asks for something else than a signature.
-    #[error("it is not a signed JSON Web Token: {0}")]
+    /// The text is not a signed token, or its header requires something other than a signature.
+    #[error("not a signed JSON Web Token: {0}")]
     Malformed(String),
     /// The algorithm is not one of the allowed ones.
-    #[error("it is signed with {0:?}, which is not allowed")]
+    #[error("signing algorithm {0:?} is not allowed")]
     Algorithm(String),
     /// The issuer has no such key, as far as is known.
-    #[error("the issuer has no key {0:?} for it")]
+    #[error("the issuer has no matching key {0:?}")]
     UnknownKey(String),
     /// The signature is wrong.
-    #[error("its signature is wrong")]
+    #[error("invalid signature")]
     Signature,
 }
 
@@ -62,16 +62,16 @@ impl<'a> SignedToken<'a> {
     pub fn parse(token: &'a str) -> Result<Self, SignatureError> {
         let wrong = |what: &str| SignatureError::Malformed(what.to_owned());
         let parts = token.rsplit_once('.');
-        let (signed, signature) = parts.ok_or_else(|| wrong("it has no signature"))?;
-        let (header, claims) = signed.split_once('.').ok_or_else(|| wrong("it has no claims"))?;
+        let (signed, signature) = parts.ok_or_else(|| wrong("missing signature"))?;
+        let (header, claims) = signed.split_once('.').ok_or_else(|| wrong("missing claims"))?;
         let decoded = |part: &str| BASE64.decode(part).map_err(|e| wrong(&e.to_string()));
         let header: Header = serde_json::from_slice(&decoded(header)?)
-            .map_err(|error| wrong(&format!("its header: {error}")))?;
+            .map_err(|error| wrong(&format!("invalid header: {error}")))?;
         if header.crit.is_some() {
-            return Err(wrong("its header has extensions"));
+            return Err(wrong("critical header extensions are not supported"));
         }
         let claims: Value = serde_json::from_slice(&decoded(claims)?)
-            .map_err(|error| wrong(&format!("its claims: {error}")))?;
+            .map_err(|error| wrong(&format!("invalid claims: {error}")))?;
         decoded(signature)?;
         Ok(Self { signed, header, claims, signature })
     }
@@ -132,7 +132,7 @@ impl IssuerKeys {
         let keys: Vec<_> =
             document.keys.iter().filter_map(IssuerKey::read).take(KEYS_MAX).collect();
         if keys.is_empty() {
-            return Err("it has no key that verifies signatures".to_owned());
+            return Err("no signature verification key found".to_owned());
         }
         Ok(Self(keys))
     }
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
     use crate::TokenKey;
 
-    /// A set of keys and a token of each, made with OpenSSL.
+    /// A set of keys and a token for each, generated with OpenSSL.
     const KEYS: &str = include_str!("signed_token_keys.json");
     const TOKENS: &str = include_str!("signed_token_examples.txt");
 
@@ -249,15 +249,15 @@ mod tests {
         let table = [
             (with(r#"{"alg":"none"}"#), "not allowed"),
             (with(&format!(r#"{{"alg":"HS256","kid":"{id}"}}"#)), "not allowed"),
-            (with(&format!(r#"{{"alg":"RS256","kid":"{id}"}}"#)), "has no key"),
-            (with(r#"{"alg":"ES256","kid":"other"}"#), "has no key \"other\""),
+            (with(&format!(r#"{{"alg":"RS256","kid":"{id}"}}"#)), "has no matching key"),
+            (with(r#"{"alg":"ES256","kid":"other"}"#), "has no matching key \"other\""),
             (with(&format!(r#"{{"alg":"ES256","kid":"{id}","crit":["b64"]}}"#)), "extensions"),
             (with(&format!(r#"{{"alg":"ES256","alg":"none","kid":"{id}"}}"#)), "duplicate"),
             // The header is signed, too.
-            (with(&format!(r#"{{"alg":"ES256", "kid":"{id}"}}"#)), "signature is wrong"),
+            (with(&format!(r#"{{"alg":"ES256", "kid":"{id}"}}"#)), "invalid signature"),
             (format!("{header}.{}", rest.split_once('.').unwrap().0), "not a signed"),
             (format!("{good}."), "not a signed"),
-            (String::new(), "no signature"),
+            (String::new(), "missing signature"),
         ];
         for (token, expected) in table {
             let error = verify(&token, &keys, &all()).unwrap_err().to_string();
@@ -275,7 +275,10 @@ mod tests {
         };
         assert!(with("use", "sig").is_ok());
         for (name, value) in [("use", "enc"), ("kty", "oct"), ("crv", "P-521"), ("x", "!")] {
-            assert!(with(name, value).unwrap_err().contains("no key"), "{name}");
+            assert!(
+                with(name, value).unwrap_err().contains("no signature verification key"),
+                "{name}"
+            );
         }
         assert!(IssuerKeys::read(b"<html>").is_err());
     }

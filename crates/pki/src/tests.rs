@@ -23,7 +23,8 @@ fn leaf(name: &str, groups: &[&str], names: &[&str]) -> Leaf {
     }
 }
 
-/// Makes a handshake; returns the client's error, or the client's identity as the server sees it.
+/// Performs a handshake; returns the client's error, or the client's identity as the server sees
+/// it.
 async fn shake(
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
@@ -86,7 +87,7 @@ async fn joining_client_requires_the_pinned_ca_hash() {
     assert_eq!(shake(config.clone(), right).await.unwrap(), None);
     let wrong = client_pinned(&other.hash().unwrap(), b"http/1.1").unwrap();
     let error = shake(config, wrong).await.unwrap_err();
-    assert!(error.contains("nothing was sent"), "{error}");
+    assert!(error.contains("no request was sent"), "{error}");
 }
 
 #[test]
@@ -132,7 +133,7 @@ fn certificate_has_the_granted_usages_and_lifetime() {
     assert!(usage.key_encipherment() && !usage.digital_signature() && !parsed.is_ca());
     let forged = csr.replace("zcGNXnYs6g==", "zcGNXnYs6w==");
     let error = ca.certify(&forged, &terms, now()).unwrap_err().to_string();
-    assert_eq!(error, "request for a certificate: it is not signed with its own key");
+    assert_eq!(error, "certificate signing request: the signature does not match its public key");
     let long = Terms { seconds: 100 * 365 * 86_400, ..terms };
     let until = Validity::of(&ca.certify(csr, &long, now()).unwrap()).unwrap().until;
     assert_eq!(until, Validity::of(ca.certificate()).unwrap().until, "no longer than the CA");
@@ -241,7 +242,7 @@ fn a_pair_may_be_read_while_it_is_replaced() {
     });
 }
 
-/// What must not happen: another user of the machine can read the keys, or the Secrets in the log.
+/// Must not happen: another user of the host can read the keys, or the Secrets in the Raft log.
 #[test]
 fn private_dir_tightens_existing_permissions() {
     use std::{os::unix::fs::PermissionsExt, path::Path};
@@ -265,8 +266,8 @@ fn private_dir_tightens_existing_permissions() {
     assert_eq!((mode(&dir), mode(&file)), (0o1777, 0o644), "it is everybody's");
 }
 
-/// What must not happen while the CA is replaced: two machines that refuse each other, or a server
-/// that takes a machine for one that accepts the new CA when it does not.
+/// Must not happen during a CA rotation: two hosts reject each other, or a server wrongly concludes
+/// that a host accepts the new CA.
 #[tokio::test]
 async fn certificates_of_both_cas_are_accepted_during_rotation() {
     let [old, new] = ["a", "b"].map(|name| Ca::generate(name, now()).unwrap());
@@ -283,7 +284,8 @@ async fn certificates_of_both_cas_are_accepted_during_rotation() {
         // A machine that joins knows the hash of the CA that signed the server's certificate.
         let pinned = client_pinned(&of_server.hash().unwrap(), ALPN_AGENT).unwrap();
         shake(server.clone(), pinned).await.unwrap();
-        // Who knows the old CA alone goes on as long as the servers show its certificates.
+        // A client that trusts only the old CA keeps working as long as the servers present its
+        // certificates.
         let late = client(old.certificate(), &node, ALPN_AGENT);
         let late = shake(server, late.unwrap()).await;
         assert_eq!(late.is_ok(), of_server.hash().unwrap() == hashes[0], "{late:?}");
@@ -344,9 +346,9 @@ fn ca_replacement_is_atomic() {
     keys.replace_ca(&new, new.certificate()).unwrap();
     assert_eq!(keys.ca_certificate().unwrap(), new.certificate());
     assert!(!keys.accepts(&old.hash().unwrap()).unwrap());
-    // From a machine that was away, to another CA at once.
+    // A host that was offline switches directly to another CA.
     keys.replace_ca(&old, old.certificate()).unwrap();
     assert_eq!(keys.ca().unwrap().hash().unwrap(), old.hash().unwrap());
     let error = Ca::from_pem(old.certificate(), new.key()).err().unwrap().to_string();
-    assert!(error.contains("belongs to another certificate"), "{error}");
+    assert!(error.contains("does not match the CA certificate"), "{error}");
 }

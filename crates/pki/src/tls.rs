@@ -1,4 +1,4 @@
-//! TLS configurations; both sides show certificates.
+//! TLS configurations; both sides present certificates.
 
 use std::sync::Arc;
 
@@ -67,8 +67,9 @@ fn roots(ca: &str) -> Result<Arc<RootCertStore>, Error> {
     Ok(Arc::new(roots))
 }
 
-/// The certificate chain, and the key. After its own certificate a machine shows the CAs that it
-/// accepts, the one that signed the certificate first ([`shown_roots`](super::shown_roots)).
+/// The certificate chain, and the key. After its own certificate a host presents the CAs that it
+/// accepts, starting with the one that signed the certificate
+/// ([`shown_roots`](super::shown_roots)).
 fn own(
     ca: &str,
     issued: &CertifiedKey,
@@ -106,7 +107,7 @@ pub fn client(ca: &str, issued: &CertifiedKey, alpn: &[u8]) -> Result<Arc<Client
     client_of(ca, Some(issued), alpn)
 }
 
-/// The configuration of a client, which may be known by a token instead of a certificate.
+/// The configuration of a client, which may authenticate with a token instead of a certificate.
 pub fn client_of(
     ca: &str,
     issued: Option<&CertifiedKey>,
@@ -160,8 +161,8 @@ impl ServerCertVerifier for PinnedVerifier {
         let ca = intermediates.iter().find(matches).ok_or_else(|| {
             let found: Vec<_> = intermediates.iter().filter_map(ca_hash).collect();
             rustls::Error::General(format!(
-                "the server's CA does not have the hash {}: it shows {}; nothing was sent. \
-                 Take the hash from the machine that ran `mainstay init`",
+                "the server's CA does not match hash {}: the server presented {}; no request was sent. Get the \
+                 hash from the host that ran `mainstay init`",
                 self.ca_hash,
                 if found.is_empty() { "no CA".to_owned() } else { found.join(", ") },
             ))
@@ -180,7 +181,7 @@ impl ServerCertVerifier for PinnedVerifier {
         _cert: &CertificateDer<'_>,
         _dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("only TLS 1.3 is spoken".into()))
+        Err(rustls::Error::General("only TLS 1.3 is supported".into()))
     }
 
     fn verify_tls13_signature(

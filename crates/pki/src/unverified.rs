@@ -1,4 +1,4 @@
-//! TLS to servers whose certificates nobody vouches for: pods, and extension servers with
+//! TLS to servers whose certificates cannot be verified: pods, and extension servers with
 //! `insecureSkipTLSVerify`. Kubernetes verifies neither.
 
 use std::sync::Arc;

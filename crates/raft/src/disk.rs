@@ -9,8 +9,8 @@ use std::path::Path;
 /// Bytes written at a time when a new file is filled with zeros.
 const ZEROS_BYTES: usize = 256 * 1024;
 
-/// The mode of the log's files: only their owner may read them. They contain every Secret of the
-/// cluster, and those of an earlier release are not encrypted.
+/// The mode of the log's files: readable only by their owner. They contain every Secret of the
+/// cluster, and files from an earlier release are not encrypted.
 pub(super) const PRIVATE: u32 = 0o600;
 
 /// The disk operations of the log.
@@ -32,7 +32,7 @@ pub trait Disk: Send + Sync + 'static {
         write: &mut dyn FnMut(&mut File) -> io::Result<()>,
     ) -> io::Result<()>;
 
-    /// The free bytes on the disk of a folder. Reads nothing from the disk.
+    /// The free bytes on a directory's file system. Reads nothing from the disk.
     fn free(&self, dir: &Path) -> io::Result<u64>;
 }
 
@@ -83,8 +83,8 @@ fn create(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create(true).truncate(true).mode(PRIVATE).open(path)
 }
 
-/// Creates a folder that only its owner may enter. An existing folder, and the files directly in
-/// it, get these rights too.
+/// Creates a directory that only its owner can access. An existing directory, and the files
+/// directly in it, get these permissions too.
 pub(super) fn private_dir(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     std::fs::set_permissions(dir, Permissions::from_mode(0o700))?;

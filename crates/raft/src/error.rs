@@ -2,7 +2,7 @@
 
 use crate::member::{Member, name_of};
 
-/// The reason why a node could not start, or a change of the cluster failed.
+/// Why a node could not start, or a cluster change failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The disk returned an error; every acknowledged entry is on disk.
@@ -14,18 +14,18 @@ pub enum Error {
         #[source]
         source: std::io::Error,
     },
-    /// A file of the log is damaged, and no other server can restore its content.
+    /// A log file is corrupt, and no other server can restore its content.
     #[error("{what}; {hint}")]
     Damaged {
-        /// The file, the position of the damage, and its kind.
+        /// The file, and the position and kind of the corruption.
         what: String,
         /// The advice for the operator.
         hint: String,
     },
-    /// A later release wrote a file of the log. The file is whole.
-    #[error("{0} was written by a newer mainstay: update this server; nothing is lost")]
+    /// A later release wrote a log file. The file is intact.
+    #[error("{0} was written by a newer version of mainstay: upgrade this server; no data is lost")]
     Newer(String),
-    /// A key is missing that the log is encrypted with. Its files are whole and unchanged.
+    /// A key that the log is encrypted with is missing. The files are intact and unchanged.
     #[error("{what}; {hint}")]
     Key {
         /// What cannot be read, and the name of the key or the file.
@@ -34,7 +34,9 @@ pub enum Error {
         hint: String,
     },
     /// Another process uses the same directory.
-    #[error("{0} is in use by another process; stop it, or give this server its own directory")]
+    #[error(
+        "{0} is in use by another process; stop that process, or give this server its own directory"
+    )]
     InUse(String),
     /// The configuration is invalid.
     #[error("configuration: {0}")]
@@ -42,14 +44,14 @@ pub enum Error {
     /// Only the leader can do this.
     #[error("only the leader can do this; the leader is {}", name_of(.0))]
     NotLeader(Option<Member>),
-    /// The change of members was refused or did not finish in time.
+    /// The membership change was rejected or timed out.
     #[error("membership: {0}")]
     Membership(String),
-    /// The machine cannot continue; the text is the complete message.
+    /// The state machine cannot continue; the text is the complete message.
     #[error("{0}")]
     Refused(String),
     /// The node has stopped, after a disk error or by shutdown; restart the process.
-    #[error("the log has stopped: {0}")]
+    #[error("the Raft log has stopped: {0}")]
     Stopped(String),
 }
 

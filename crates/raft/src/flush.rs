@@ -20,11 +20,11 @@ use super::segments::segment_path;
 use super::stored;
 use super::types::{LogId, Members, Types, term_of};
 
-/// Most requests that one fsync covers.
+/// Maximum number of requests that one fsync covers.
 const FLUSH_OPS_MAX: usize = 1024;
 
-/// After this time without a write, records that did not need an fsync (how far the log is
-/// committed) are fsynced once. After that an idle log does not use the disk.
+/// After this time without a write, records that did not need an fsync (the commit index) are
+/// fsynced once. After that, an idle log does not use the disk.
 const QUIET: Duration = Duration::from_millis(200);
 
 /// Writes the queued requests, in order, with as few fsyncs as possible.
@@ -34,7 +34,7 @@ pub(super) struct Flusher {
     meta_file: MetaFile,
     /// The last index in the written log.
     last: u64,
-    /// What each segment ever contained.
+    /// A summary of everything written to each segment.
     contents: BTreeMap<u64, Content>,
     /// The number of the segment that is being written; `None` before the first segment. `offset`
     /// is its end.
@@ -47,7 +47,7 @@ pub(super) struct Flusher {
     positions: Vec<(LogId, RecordPosition)>,
     /// The callbacks to run after the next fsync.
     waiting: Vec<IOFlushed<Types>>,
-    /// Whether a request since the last fsync needs an fsync before its answer.
+    /// Whether a request since the last fsync needs an fsync before it is acknowledged.
     must_sync: bool,
     /// Whether bytes were written since the last fsync.
     unsynced: bool,
@@ -207,9 +207,9 @@ impl Flusher {
         Ok(())
     }
 
-    /// Begins a new segment if this one has entries that are in plain or need an older key, and
-    /// deletes those segments that only have purged entries. Returns the highest index in the other
-    /// ones that need an older key.
+    /// Starts a new segment if the current one has entries that are unencrypted or need an older
+    /// key, and deletes such segments if they contain only purged entries. Returns the highest
+    /// index in the remaining segments that need an older key.
     fn leave_older_keys(&mut self) -> io::Result<Option<u64>> {
         let current = self.options.keys.current();
         let outdated = |(_, content): &(&u64, &Content)| content.is_outdated(current);
@@ -243,7 +243,7 @@ impl Flusher {
         sync_dir(&self.options.dir)
     }
 
-    /// Adds one record at the end; begins the next segment when this one has no room.
+    /// Appends one record; starts the next segment if this one is full.
     fn put(
         &mut self,
         kind: Kind,
@@ -337,13 +337,13 @@ impl Flusher {
         file.ok_or_else(|| io::Error::other(format!("segment {number} is not open")))
     }
 
-    /// Repeats a write while the disk is full: the same bytes at the same place, none of which was
-    /// acknowledged.
+    /// Retries a write while the disk is full: the same bytes at the same offset, none of which
+    /// were acknowledged.
     fn while_full(&mut self, mut write: impl FnMut(&mut Self) -> io::Result<()>) -> io::Result<()> {
         loop {
             match write(self) {
                 Err(error) if is_full(&error) => {
-                    tracing::error!(%error, "the disk is full: the log waits for space");
+                    tracing::error!(%error, "disk full: Raft log writes are waiting for free space");
                     self.shared.spare.wait_for_space()?;
                 }
                 result => return result,
@@ -352,14 +352,14 @@ impl Flusher {
     }
 
     fn fail(&mut self, error: &io::Error) {
-        tracing::error!(%error, "the log's disk failed: this server stops taking part");
-        lock(&self.shared.inner).failed = Some(format!("the log's disk failed: {error}"));
+        tracing::error!(%error, "Raft log disk failed: this server no longer participates in Raft");
+        lock(&self.shared.inner).failed = Some(format!("the Raft log disk failed: {error}"));
         for done in self.waiting.drain(..) {
             done.io_completed(Err(io::Error::new(error.kind(), error.to_string())));
         }
     }
 
-    /// Answers all remaining requests with the error, so that no caller waits for ever.
+    /// Fails all remaining requests with the error, so that no caller waits forever.
     fn refuse(self, ops: impl Iterator<Item = Op>) {
         let why = lock(&self.shared.inner).failed.clone().unwrap_or_default();
         for op in ops {
@@ -373,13 +373,13 @@ impl Flusher {
     }
 }
 
-/// Answers a request; an error also ends the log.
+/// Responds to a request; an error also stops the log.
 fn answer<T: Copy>(done: oneshot::Sender<io::Result<T>>, result: io::Result<T>) -> io::Result<()> {
     let copy = match &result {
         Ok(value) => Ok(*value),
         Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
     };
-    // A cancelled caller no longer waits for the answer; the change was made all the same.
+    // A canceled caller no longer waits for the response; the change was still made.
     drop(done.send(copy));
     result.map(drop)
 }

@@ -1,7 +1,8 @@
-//! Finds the format of entries that all servers read.
+//! Negotiates the entry format that all servers can read.
 //!
-//! During an update, servers of two releases run side by side. Each server asks the others for the
-//! newest format that they read, and writes entries in the newest format that all of them read.
+//! During an upgrade, servers of two releases run side by side. Each server queries the others for
+//! the newest format that they can read, and writes entries in the newest format that all of them
+//! support.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,27 +22,27 @@ use super::{
     wire::Kind,
 };
 
-/// The time between two rounds of questions.
+/// The interval between rounds of queries.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// The time within which another server must answer.
+/// The timeout for another server's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<M: StateMachine> RaftNode<M> {
-    /// The newest format of entries that every member reads; [`FORMAT_MIN`] until each of them has
-    /// answered once.
+    /// The newest entry format that every member can read; [`FORMAT_MIN`] until each of them has
+    /// responded once.
     pub fn format(&self) -> u16 {
         self.0.format.load(Ordering::Relaxed)
     }
 
-    /// Whether a member is of a release that reads fewer formats than this one.
+    /// Whether a member runs a release that supports fewer formats than this one.
     pub fn has_older_member(&self) -> bool {
         self.0.has_older_member.load(Ordering::Relaxed)
     }
 }
 
-/// The newest format that each other member reads. A member that does not answer now keeps its last
-/// answer.
+/// The newest format that each other member can read. For an unreachable member, its last response
+/// is kept.
 #[derive(Debug, Default, PartialEq)]
 struct Answers(BTreeMap<NodeId, u16>);
 
@@ -49,9 +50,11 @@ impl Answers {
     fn note(&mut self, member: NodeId, answer: io::Result<u16>) {
         match answer {
             Ok(format) => drop(self.0.insert(member, format)),
-            // A server of an older release does not know this question, and closes the connection.
+            // A server of an older release does not know this request, and closes the connection.
             Err(error) if closed(&error) => drop(self.0.insert(member, FORMAT_MIN)),
-            Err(error) => tracing::debug!(%error, member, "did not say which format it reads"),
+            Err(error) => {
+                tracing::debug!(%error, member, "member did not report its supported log format")
+            }
         }
     }
 
@@ -61,7 +64,7 @@ impl Answers {
         others.into_iter().map(known).fold(own, u16::min)
     }
 
-    /// Whether one of these members said that it reads less than this server.
+    /// Whether one of these members reported an older format than this server's.
     fn has_older(&self, others: impl IntoIterator<Item = NodeId>, own: u16) -> bool {
         others.into_iter().any(|id| self.0.get(&id).is_some_and(|format| *format < own))
     }
@@ -72,7 +75,7 @@ fn closed(error: &io::Error) -> bool {
     matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
 }
 
-/// Asks the other members again and again. Ends with the node.
+/// Polls the other members until the node stops.
 pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
     let Some(mut server) = inner.upgrade().map(|inner| inner.raft.server_metrics()) else { return };
     let mut answers = Answers::default();
@@ -82,7 +85,7 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
         // A node without members may still join a cluster of older servers.
         let newest = if others.is_empty() { FORMAT_MIN } else { M::FORMAT };
         others.retain(|member| member.id != own);
-        // The questions do not keep a node that has ended.
+        // Pending requests must not keep a stopped node alive.
         drop(node);
         let place = |member: &Member| (member.id, member.address.clone());
         let places: BTreeSet<_> = others.iter().map(place).collect();
@@ -100,7 +103,7 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
             tracing::info!(event = "log format", format, newest = M::FORMAT);
         }
         drop(inner);
-        // The members or the leader have changed, or one of them may be of another release by now.
+        // The members or the leader have changed, or a member may now run a different release.
         tokio::select! {
             changed = server.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(EVERY) => {}
@@ -112,7 +115,7 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
 mod tests {
     use super::*;
 
-    /// Must not happen: a server gets entries that it cannot read, because another server is newer.
+    /// A server must not receive entries that it cannot read because another server is newer.
     #[test]
     fn log_format_is_limited_by_the_oldest_member() {
         let mut answers = Answers::default();

@@ -1,7 +1,7 @@
-//! The file with the keys of the log.
+//! The file with the log's encryption keys.
 //!
-//! Each line is a key of 64 hexadecimal digits, the newest last; blank lines and lines that begin
-//! with `#` are skipped. The server reads the file again and again, so that a new key needs no
+//! Each line is a key of 64 hexadecimal digits, the newest last; blank lines and lines that start
+//! with `#` are skipped. The server rereads the file periodically, so that a new key needs no
 //! restart.
 
 use std::{
@@ -19,13 +19,13 @@ use super::{
     keys::{Keys, Secret},
 };
 
-/// The first lines of a file that the log makes.
+/// The header of a key file that the log creates.
 const ABOUT: &str = "\
-# These keys encrypt the log and the snapshots of this server. The last one is in use.
-# For a new key add a line: openssl rand -hex 32
+# These keys encrypt the Raft log and the snapshots of this server. The last key is active.
+# To rotate, append a new key: openssl rand -hex 32
 ";
 
-/// The mark of keys that nothing needs any more.
+/// The prefix of keys that are no longer needed.
 const NOT_NEEDED: &str = "# not needed any more: ";
 
 /// The file with the keys that encrypt the log and the snapshots of one server.
@@ -33,19 +33,19 @@ const NOT_NEEDED: &str = "# not needed any more: ";
 pub struct KeyFile {
     /// The path.
     pub path: PathBuf,
-    /// Whether a new log makes the file. Otherwise a start without the file is refused.
+    /// Whether a new log creates the file. Otherwise startup fails without the file.
     pub is_own: bool,
 }
 
 impl KeyFile {
-    /// Reads the keys; there are none when the file is still to be made.
+    /// Reads the keys; there are none if the file has yet to be created.
     pub(super) fn open(&self) -> Result<Keys, Error> {
         let secrets = match self.read() {
             Err(error) if self.is_own && error.kind() == ErrorKind::NotFound => Vec::new(),
             read => read.map_err(|error| self.unusable(&error))?,
         };
         let keys = Keys::new(self.path.clone(), &secrets);
-        keys.map_err(Error::io(format!("use the keys in {}", self.path.display())))
+        keys.map_err(Error::io(format!("cannot use the keys in {}", self.path.display())))
     }
 
     pub(super) fn read(&self) -> io::Result<Vec<Secret>> {
@@ -56,21 +56,20 @@ impl KeyFile {
     fn unusable(&self, error: &io::Error) -> Error {
         let path = self.path.display();
         Error::Key {
-            what: format!("the keys of the log cannot be read from {path}: {error}"),
+            what: format!("cannot read the Raft log encryption keys from {path}: {error}"),
             hint: format!(
-                "nothing was changed: put the file back. For a new server make one with `openssl \
-                 rand -hex 32 > {path}`. If no copy is left, nobody can read what it encrypted. \
-                 {REJOIN_ADVICE}"
+                "nothing was changed: restore the file. For a new server, create one with `openssl rand -hex 32 > \
+                 {path}`. Without a copy of the file, the data it encrypted cannot be decrypted. {REJOIN_ADVICE}"
             ),
         }
     }
 
-    /// Makes the file, with a first key for a log that has encrypted nothing yet.
+    /// Creates the file, with a first key for a log that has not encrypted anything yet.
     pub(super) fn create(&self, keys: &Keys, disk: &dyn Disk) -> Result<(), Error> {
         let make = || {
             let mut secret = Secret::default();
             let drawn = SystemRandom::new().fill(&mut secret);
-            drawn.map_err(|_| io::Error::other("the system gives no random numbers"))?;
+            drawn.map_err(|_| io::Error::other("the system random number generator failed"))?;
             let dir = self.path.parent().unwrap_or(Path::new("."));
             DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
             let partial = self.path.with_added_extension("new");
@@ -82,11 +81,11 @@ impl KeyFile {
             sync_dir(dir)?;
             keys.extend(&[secret])
         };
-        make().map_err(Error::io(format!("make {}", self.path.display())))
+        make().map_err(Error::io(format!("cannot create {}", self.path.display())))
     }
 
-    /// Marks the keys before the newest one as not needed any more, if the log made the file. They
-    /// stay in it, as comments.
+    /// Marks all keys before the newest one as no longer needed, if the log created the file. They
+    /// stay in it as comments.
     pub(super) fn mark_older(&self, keys: &Keys, disk: &dyn Disk) -> io::Result<()> {
         if !self.is_own {
             return Ok(());
@@ -98,7 +97,7 @@ impl KeyFile {
         let partial = self.path.with_added_extension("new");
         disk.write_file(&partial, &mut |file| file.write_all(marked.as_bytes()))?;
         if std::fs::read_to_string(&self.path)? != text {
-            // Somebody has just added a key: the next look finds it.
+            // A key was just added: the next check picks it up.
             return std::fs::remove_file(&partial);
         }
         std::fs::rename(&partial, &self.path)?;
@@ -122,17 +121,19 @@ fn marked(text: &str, is_in_use: impl Fn(Secret) -> bool) -> Option<String> {
     Some(text.lines().map(mark).collect())
 }
 
-/// The keys in the lines of a file. The error never repeats a line, which may be a damaged key.
+/// Parses the keys in a file. The error never quotes a line, which may be a malformed key.
 fn parse(text: &str) -> Result<Vec<Secret>, String> {
     let lines = text.lines().map(str::trim).zip(1..);
     let keys = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
     let keys: Result<Vec<Secret>, String> = keys
         .map(|(line, number)| {
-            let digits = "64 hexadecimal digits, as `openssl rand -hex 32` prints them";
+            let digits = "64 hexadecimal digits, as printed by `openssl rand -hex 32`";
             secret(line).ok_or_else(|| format!("line {number} is not a key of {digits}"))
         })
         .collect();
-    keys.and_then(|keys| if keys.is_empty() { Err("it has no key".to_owned()) } else { Ok(keys) })
+    keys.and_then(|keys| {
+        if keys.is_empty() { Err("the file contains no key".to_owned()) } else { Ok(keys) }
+    })
 }
 
 fn secret(line: &str) -> Option<Secret> {
@@ -161,10 +162,10 @@ mod tests {
             let why = parse(&format!("# a\n{wrong}\n")).unwrap_err();
             assert!(why.contains("line 2") && !why.contains(wrong), "{why}");
         }
-        assert_eq!(parse("# none\n").unwrap_err(), "it has no key");
+        assert_eq!(parse("# none\n").unwrap_err(), "the file contains no key");
     }
 
-    /// Must not happen: a key that somebody still needs is gone.
+    /// A key that is still needed must not be removed.
     #[test]
     fn older_keys_are_commented_out_once_the_newest_is_in_use() {
         let (first, second) = ("0f".repeat(32), "a0".repeat(32));

@@ -2,8 +2,8 @@
 //!
 //! A message is `key id 8 bytes · salt 16 bytes · number u64 · text · tag 16 bytes`, little endian:
 //! AES-256-GCM with a key that HKDF-SHA256 derives from the server's key and the salt. Each process
-//! draws its own salt and numbers its messages. So no two messages have the same key and nonce, not
-//! even after a crash, after years, or when a copy of the folder is used by itself.
+//! generates its own salt and numbers its messages. So no two messages have the same key and nonce,
+//! even after a crash, after years, or when a copy of the directory is used independently.
 
 use std::{
     collections::BTreeMap,
@@ -29,20 +29,20 @@ const SALT_BYTES: usize = 16;
 const HEAD_BYTES: usize = ID_BYTES + SALT_BYTES + 8;
 const TAG_BYTES: usize = 16;
 
-/// The number of bytes by which a message is longer than its text.
+/// The bytes that encryption adds to a plaintext.
 pub(super) const OVERHEAD_BYTES: usize = HEAD_BYTES + TAG_BYTES;
 
-/// The name of a key, which follows from the key and says nothing about it.
+/// A key's identifier, which is derived from the key and reveals nothing about it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct KeyId([u8; ID_BYTES]);
 
 impl KeyId {
     fn of_secret(secret: &Secret) -> Self {
         let hash = digest(&SHA256, &[b"mainstay log key", &secret[..]].concat());
-        Self(hash.as_ref()[..ID_BYTES].try_into().expect("a hash is longer"))
+        Self(hash.as_ref()[..ID_BYTES].try_into().expect("a hash is longer than a key ID"))
     }
 
-    /// The key with which a message is encrypted; `None` if the message has no head.
+    /// The key that a message is encrypted with; `None` if the message has no header.
     pub(super) fn of(message: &[u8]) -> Option<Self> {
         message.first_chunk().copied().map(Self)
     }
@@ -59,7 +59,7 @@ impl fmt::Display for KeyId {
 pub(super) enum Undecryptable {
     /// The key is missing.
     Key(KeyId),
-    /// The message was changed, or belongs to another place.
+    /// The message was modified, or belongs to a different position.
     Altered,
 }
 
@@ -68,8 +68,8 @@ impl From<Undecryptable> for io::Error {
         Self::new(
             io::ErrorKind::InvalidData,
             match error {
-                Undecryptable::Key(id) => format!("the key {id} is missing"),
-                Undecryptable::Altered => "it was changed after it was encrypted".to_owned(),
+                Undecryptable::Key(id) => format!("key {id} is missing"),
+                Undecryptable::Altered => "the data was modified after it was encrypted".to_owned(),
             },
         )
     }
@@ -78,7 +78,7 @@ impl From<Undecryptable> for io::Error {
 /// The keys of this server's log. A cheap handle.
 #[derive(Clone, Default)]
 pub(super) struct Keys {
-    /// The file that holds the keys, for messages.
+    /// The key file, for error messages.
     file: PathBuf,
     state: Arc<Mutex<KeyState>>,
 }
@@ -89,7 +89,7 @@ struct KeyState {
     newest: Option<Writer>,
     /// Whether new data is encrypted. An older release cannot read it.
     is_on: bool,
-    /// The last derived key for reading: the next message mostly has the same.
+    /// The last key derived for decryption: the next message usually uses the same one.
     reader: Option<([u8; ID_BYTES + SALT_BYTES], LessSafeKey)>,
 }
 
@@ -121,7 +121,7 @@ impl Keys {
         if state.newest.as_ref().is_none_or(|writer| writer.id != id) {
             let mut salt = [0; SALT_BYTES];
             let drawn = SystemRandom::new().fill(&mut salt);
-            drawn.map_err(|_| io::Error::other("the system gives no random numbers"))?;
+            drawn.map_err(|_| io::Error::other("the system random number generator failed"))?;
             let key = derived(&state.all[&id], &salt);
             state.newest = Some(Writer { id, salt, key, next: 0 });
         }
@@ -138,7 +138,7 @@ impl Keys {
         lock(&self.state).is_on = true;
     }
 
-    /// The key with which new data is encrypted; `None` while it is written in plain.
+    /// The key that new data is encrypted with; `None` while data is written unencrypted.
     pub(super) fn current(&self) -> Option<KeyId> {
         let state = lock(&self.state);
         state.newest.as_ref().filter(|_| state.is_on).map(|writer| writer.id)
@@ -157,16 +157,16 @@ impl Keys {
         }
         let file = self.file.display();
         Err(Error::Key {
-            what: format!("{place} is encrypted with the key {id}, which is not in {file}"),
+            what: format!("{place} is encrypted with key {id}, which is not in {file}"),
             hint: format!(
-                "nothing was changed: add the line with this key again, from a copy of the file, \
-                 and start again. Without the key nobody can read this log. {REJOIN_ADVICE}"
+                "nothing was changed: restore the line with this key from a copy of the file, and restart the \
+                 server. Without the key, this Raft log cannot be decrypted. {REJOIN_ADVICE}"
             ),
         })
     }
 
-    /// Encrypts a text for one place: it can be decrypted only there. `None` while data is written
-    /// in plain.
+    /// Encrypts a plaintext, bound to one position: it can be decrypted only there. `None` while
+    /// data is written unencrypted.
     pub(super) fn encrypt(&self, place: &[u64], text: &[u8]) -> Option<Vec<u8>> {
         let (head, key, number) = {
             let mut state = lock(&self.state);
@@ -182,7 +182,7 @@ impl Keys {
         message.extend_from_slice(text);
         let (nonce, place) = (nonce(number), Aad::from(bytes_of(place)));
         let tag = key.seal_in_place_separate_tag(nonce, place, &mut message[HEAD_BYTES..]);
-        message.extend_from_slice(tag.expect("a text has less than 64 GiB").as_ref());
+        message.extend_from_slice(tag.expect("a plaintext is smaller than 64 GiB").as_ref());
         Some(message)
     }
 
@@ -248,7 +248,7 @@ mod tests {
             let message = own.encrypt(&[4, 2], text).unwrap();
             assert_eq!(message.len(), text.len() + OVERHEAD_BYTES);
             assert!(text.is_empty() || !message.windows(text.len()).any(|part| part == text));
-            // Another process with the same key, and one that has got a newer key since.
+            // Another process with the same key, and one that has since added a newer key.
             for reader in [&own, &keys(&[1]), &keys(&[1, 2])] {
                 assert_eq!(reader.decrypt(&[4, 2], &mut message.clone()).unwrap(), text);
             }
@@ -268,14 +268,14 @@ mod tests {
         }
     }
 
-    /// Must not happen: two texts with the same key and nonce, which together say what is in them.
+    /// Two plaintexts must never share a key and nonce, which would leak their content.
     #[test]
     fn encryption_never_reuses_a_nonce() {
         let own = keys(&[1]);
         let heads = |keys: &Keys| -> Vec<Vec<u8>> {
             (0..100).map(|_| keys.encrypt(&[], b"same").unwrap()[..HEAD_BYTES].to_vec()).collect()
         };
-        // The second process has the same key and begins to count anew.
+        // The second process has the same key and restarts the counter.
         let mut all = [heads(&own), heads(&keys(&[1]))].concat();
         own.extend(&[[1; 32]]).unwrap();
         all.extend(heads(&own));

@@ -1,5 +1,5 @@
-//! Chooses the leader: a server that stops, or whose disk is full or slow, hands the lead to
-//! another server.
+//! Leadership transfer: a server that is stopping, or whose disk is full or slow, transfers
+//! leadership to another server.
 
 use std::{
     cmp::Reverse,
@@ -18,21 +18,21 @@ use super::{
     wire::Kind,
 };
 
-/// The time within which another server must answer whether it could lead.
+/// The timeout for asking another server whether it can become leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The time between two looks at the disk, and between two attempts to hand over the lead when no
-/// other server could take it.
+/// The interval between disk checks, and between transfer attempts when no other server could take
+/// over.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A reason to hand over the lead.
+/// A reason to transfer leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Handicap {
     Full,
     Slow,
 }
 
-/// The reason for which a server hands over the lead that it has.
+/// Why a leader should transfer leadership, if it should.
 fn handicap(is_full: bool, is_slow: bool) -> Option<Handicap> {
     match (is_full, is_slow) {
         (true, _) => Some(Handicap::Full),
@@ -42,8 +42,9 @@ fn handicap(is_full: bool, is_slow: bool) -> Option<Handicap> {
 }
 
 impl<M: StateMachine> RaftNode<M> {
-    /// If this node leads, hands the lead to another voter that can take it, and returns that
-    /// voter. So the other servers do not have to wait for an election when this server stops.
+    /// If this node is the leader, transfers leadership to another eligible voter and returns that
+    /// voter. This way the other servers do not have to wait for an election when this server
+    /// stops.
     pub async fn step_down(&self) -> Result<Option<NodeId>, Error> {
         match self.pass_on(true).await? {
             Some(next) => Ok(Some(next)),
@@ -79,7 +80,7 @@ impl<M: StateMachine> RaftNode<M> {
     }
 
     /// Whether a server cannot store entries, because its disk is full or its log is being
-    /// repaired. False when the server does not answer.
+    /// repaired. False if the server does not respond.
     pub async fn is_impaired(&self, member: &Member) -> bool {
         if member.id == self.id() {
             return !self.0.could_lead();
@@ -88,8 +89,8 @@ impl<M: StateMachine> RaftNode<M> {
         matches!(connection.request(Kind::CouldLead, &false, REQUEST_TIMEOUT).await, Ok(false))
     }
 
-    /// Asks another server whether it could lead. This comes before the hand-over, since a refused
-    /// hand-over leaves the cluster without a leader until an election is over.
+    /// Asks another server whether it can become leader. This precedes the transfer, because a
+    /// rejected transfer leaves the cluster without a leader until an election completes.
     async fn could_lead(&self, member: &Member, quick: bool) -> bool {
         let mut connection = Connection::new(self.0.dial.clone(), member);
         match connection.request(Kind::CouldLead, &quick, REQUEST_TIMEOUT).await {
@@ -106,7 +107,9 @@ impl<M: StateMachine> RaftNode<M> {
         match tokio::time::timeout(self.0.config.timeout, role.wait_for(leads)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(Error::Stopped(self.why(&"shut down"))),
-            Err(_) => Err(Error::Membership(format!("{to:016x} did not take the lead in time"))),
+            Err(_) => {
+                Err(Error::Membership(format!("timed out transferring leadership to {to:016x}")))
+            }
         }
     }
 }
@@ -125,10 +128,10 @@ impl<M: StateMachine> Inner<M> {
     }
 }
 
-/// Hands over the lead whenever the disk is full or slow. With a full disk, this server does not
+/// Transfers leadership whenever the disk is full or slow. With a full disk, this server does not
 /// stand for election until there is space; with a slow one it does, since all others may be slow
-/// too. Ends with the node.
-pub(super) async fn make_way<M: StateMachine>(inner: Weak<Inner<M>>) {
+/// too. Runs until the node stops.
+pub(super) async fn yield_leadership<M: StateMachine>(inner: Weak<Inner<M>>) {
     let Some((mut full, mut role)) = inner.upgrade().map(watched) else { return };
     let mut before = None;
     loop {
@@ -159,7 +162,7 @@ fn watched<M: StateMachine>(inner: Arc<Inner<M>>) -> Signals {
     (inner.log.low(), inner.role.clone())
 }
 
-/// Hands over the lead; when that fails, logs it only if the reason is new.
+/// Transfers leadership; logs a failure only if the reason is new.
 async fn leave<M: StateMachine>(node: &RaftNode<M>, why: Handicap, is_new: bool) {
     let handed = match why {
         Handicap::Full => node.step_down().await,
@@ -167,12 +170,12 @@ async fn leave<M: StateMachine>(node: &RaftNode<M>, why: Handicap, is_new: bool)
     };
     match handed {
         Ok(Some(to)) => {
-            tracing::warn!(to = format!("{to:016x}"), disk = ?why, "another server leads");
+            tracing::warn!(to = format!("{to:016x}"), disk = ?why, "transferred leadership");
         }
         Ok(None) if is_new => {
-            tracing::error!(disk = ?why, "no other server has a better disk to lead");
+            tracing::error!(disk = ?why, "cannot transfer leadership: no other server has a healthier disk");
         }
         Ok(None) => {}
-        Err(error) => tracing::error!(%error, disk = ?why, "the lead was not taken"),
+        Err(error) => tracing::error!(%error, disk = ?why, "leadership transfer failed"),
     }
 }

@@ -1,10 +1,10 @@
-//! The read lease: the time after a majority's answer in which no other server can be elected, so
-//! that the leader may answer reads from memory.
+//! The read lease: the time after a quorum's acknowledgment during which no other server can be
+//! elected, so the leader can serve reads from memory.
 //!
-//! A follower refuses votes for a time after it has heard the leader. That time follows from the
-//! follower's own configuration, so it reports it with each answer, and the shortest one counts. A
-//! server that restarts has forgotten when it heard the leader, and waits for the longest time that
-//! a leader may rely on.
+//! A follower rejects vote requests for a while after each message from the leader. That duration
+//! depends on the follower's own configuration, so it reports it with each response, and the
+//! shortest one applies. A restarted server does not know when it last received a message from the
+//! leader, and waits for the longest time that a leader may rely on.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -13,23 +13,23 @@ use std::time::Duration;
 use super::mutex::lock;
 use super::types::NodeId;
 
-/// The longest refusal of votes on which a leader relies, and the time for which a restarted
-/// server refuses them. It is the refusal of the default timeouts.
+/// The longest vote hold that a leader relies on, and how long a restarted server rejects vote
+/// requests. It equals the hold under the default timeouts.
 pub(super) const VOTE_HOLD_MAX: Duration = Duration::from_millis(600);
 
-/// The time for which each peer refuses votes, as of its last answer.
+/// How long each peer rejects vote requests, as of its last response.
 #[derive(Clone, Debug, Default)]
 pub(super) struct VoteHolds(Arc<Mutex<BTreeMap<NodeId, Duration>>>);
 
 impl VoteHolds {
-    /// Notes a peer's answer, before the answer counts towards a majority. A server of an older
-    /// release reports no time, and nothing can be relied on.
+    /// Records a peer's response before it counts toward a quorum. A server of an older release
+    /// reports no duration, so nothing can be relied on.
     pub(super) fn note(&self, peer: NodeId, hold_ms: Option<u64>) {
         lock(&self.0).insert(peer, Duration::from_millis(hold_ms.unwrap_or(0)));
     }
 
-    /// The lease of a leader that refuses votes for `own` itself, shortened by more than clocks can
-    /// differ. A voter that never answered is not part of any majority, and does not count.
+    /// The lease of a leader that itself rejects vote requests for `own`, shortened by more than
+    /// clocks can drift. A voter that never responded is not part of any quorum, and is ignored.
     pub(super) fn lease(&self, own: Duration, voters: impl Iterator<Item = NodeId>) -> Duration {
         let holds = lock(&self.0);
         let shortest = voters.filter_map(|id| holds.get(&id).copied()).fold(own, Duration::min);

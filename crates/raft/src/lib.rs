@@ -1,27 +1,27 @@
-//! The replicated log: entries that a majority of the servers has on disk, in one order, applied on
-//! every server.
+//! The replicated log: entries that a quorum of servers has on disk, in one order, applied on every
+//! server.
 //!
-//! In: proposals (bytes) from `server::leader_tasks::controller_manager` and from writes through
-//! the API, and the peers' messages over the streams that `server` accepts. Out: each committed
-//! entry, once and in order, to the one [`StateMachine`] that the log drives, and the machine's
-//! answer to the proposer. Only `server` calls this crate: it starts a [`RaftNode`] and passes it
-//! accepted streams.
+//! In: proposals (bytes) from `server::leader_tasks::controller_manager` and from API writes, and
+//! peer messages over the streams that `server` accepts. Out: each committed entry, once and in
+//! order, to the one [`StateMachine`] that the log drives, and the state machine's response to the
+//! proposer. Only `server` calls this crate: it starts a [`RaftNode`] and passes it accepted
+//! streams.
 //!
-//! The log never reads the content of an entry, never decides, never acknowledges an entry that a
-//! majority has not fsynced, never cuts off an entry that may have been acknowledged, and exposes
-//! none of openraft's types. It may apply a repeated proposal twice: the machine recognizes the
-//! repetition by the request id inside the entry.
+//! The log never interprets an entry, makes no decisions, never acknowledges an entry that a quorum
+//! has not fsynced, never truncates an entry that may have been acknowledged, and exposes none of
+//! openraft's types. It may apply a retried proposal twice: the state machine detects the duplicate
+//! by the request ID inside the entry.
 //!
-//! `record` and `recover` define the meaning of the bytes on disk (pure); `open`, `flush`, `log`,
-//! `meta`, `segments` and `snapshot` store them; `keys` encrypts them with the keys of a
-//! `key_file`, and `renewal` encrypts older data again; `machine` and `network` implement
-//! openraft's two interfaces; `node` is the interface for other crates, and `start` creates it;
-//! `lead` chooses the leader, also by the `pace` of the disk; `salvage` reads the folder of a
-//! server that no majority is left for. The reason for a storage of our own:
+//! `record` and `recover` define the on-disk format (pure); `open`, `flush`, `log`, `meta`,
+//! `segments` and `snapshot` store it; `keys` encrypts it with the keys of a `key_file`, and
+//! `renewal` re-encrypts older data; `state_machine` and `network` implement openraft's two
+//! interfaces; `node` is the interface for other crates, and `start` creates it; `lead` transfers
+//! leadership, also based on the `pace` of the disk; `salvage` reads the directory of a server that
+//! has permanently lost its quorum. For why the storage is custom, see
 //! docs/adr/0004-raft-storage.md.
 #![expect(
     clippy::disallowed_methods,
-    reason = "I/O: the log reads and writes its files, waits for peers and draws one node id"
+    reason = "I/O: the Raft log reads and writes its files, waits for peers and generates one node ID"
 )]
 
 mod disk;
@@ -70,51 +70,51 @@ pub use types::NodeId;
 pub use values::{Config, Digest, Divergence, Metrics, Peer, ProposeError, ReadError, Role};
 
 /// The advice for a server that lost entries or votes.
-const REJOIN_ADVICE: &str = "With other servers alive: stop this one, remove its folder, and let it \
-     join again under the same address (`mainstay token create --for server` on one of them prints \
-     how): it takes its own place. If the machine does not come back, `mainstay server remove \
-     <address>` on one of them takes it out of the cluster";
+const REJOIN_ADVICE: &str = "If other servers are running: stop this one, delete its data directory, and rejoin it with the same address \
+     (`mainstay token create --for server` on another server prints the command); it replaces its old member. If \
+     the host is permanently lost, run `mainstay server remove <address>` on another server to remove it from the \
+     cluster";
 
-/// Most bytes of one log entry. Proposers split larger changes into several entries; with 1 MiB,
-/// one entry takes less than a heartbeat interval on a 100 Mbit/s link.
+/// Maximum size of one log entry in bytes. Proposers split larger changes into several entries; at
+/// 1 MiB, one entry takes less than a heartbeat interval on a 100 Mbit/s link.
 pub const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 /// The format of entries that every release reads.
 pub const FORMAT_MIN: u16 = 1;
 
-/// The first format whose servers read an encrypted log. Until all servers read it, a log of an
-/// earlier release stays in plain, so that the earlier release can go on with it.
+/// The first format whose servers can read an encrypted log. Until all servers support it, a log
+/// from an earlier release stays unencrypted, so that the earlier release can still use it.
 const ENCRYPTED_SINCE: u16 = 3;
 
-/// Most bytes of a snapshot. State and snapshot are both in memory while a snapshot is sent, so a
-/// larger snapshot would crash a server instead of saving it.
+/// Maximum size of a snapshot in bytes. State and snapshot are both in memory while a snapshot is
+/// sent, so a larger snapshot would crash a server instead of recovering it.
 pub const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
 
-/// The state machine that the log drives: a value that changes only by committed entries.
+/// The state machine that the log drives: a value that changes only through committed entries.
 ///
-/// Every server runs one machine, gives it the same entries in the same order, and expects the same
-/// result; so the machine must not use clocks or randomness.
+/// Every server runs one state machine, gives it the same entries in the same order, and expects
+/// the same result, so it must not use clocks or randomness.
 pub trait StateMachine: Send + Sync + 'static {
-    /// The answer to the proposer of an entry once the entry is applied.
+    /// The response to the proposer of an entry once the entry is applied.
     type Response: Send + 'static;
 
-    /// The newest format of entries that the machine reads. Proposers write the newest one that all
-    /// servers read ([`RaftNode::format`]).
+    /// The newest entry format that the state machine can read. Proposers write the newest one that
+    /// all servers can read ([`RaftNode::format`]).
     const FORMAT: u16 = FORMAT_MIN;
 
-    /// Applies one committed entry and returns the answer for its proposer.
+    /// Applies one committed entry and returns the response for its proposer.
     ///
     /// Must be deterministic and must never panic: a bad entry is in every server's log. Applying
-    /// the same request id again must change nothing and return the first answer.
+    /// the same request ID again must change nothing and return the first response.
     ///
-    /// An error means that this server does not know the effect of the entry, and has changed
-    /// nothing. The log stops here: an entry that other servers applied must not be skipped.
+    /// An error means that this server cannot determine the effect of the entry, and has changed
+    /// nothing. The log then stops: an entry that other servers applied must not be skipped.
     fn apply(&mut self, index: u64, term: u64, entry: &[u8]) -> Result<Self::Response, String>;
 
-    /// Called after a group of entries up to `index` was applied.
+    /// Called after a batch of entries up to `index` was applied.
     ///
-    /// Called once per group, before any proposer of the group gets its answer: views are published
-    /// here, so that every proposer can read its own write. Also called after a restore.
+    /// Called once per batch, before any proposer in the batch gets its response: views are
+    /// published here, so that every proposer can read its own write. Also called after a restore.
     fn applied_batch(&mut self, index: u64) {
         let _ = index;
     }

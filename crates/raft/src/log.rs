@@ -2,7 +2,7 @@
 //! makes many of them durable with one fsync. openraft's storage traits are implemented on top.
 //!
 //! When the disk is full, the flusher waits for space and acknowledges nothing, and new proposals
-//! are refused while the reserve still has one segment. Any other error ends the log.
+//! are rejected while the reserve still has one segment. Any other error stops the log.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
@@ -35,11 +35,11 @@ use super::types::{Command, Entry, LogId, Payload, Types, Vote, term_of};
 /// Default size of a segment in bytes. One more segment is always prepared as the reserve.
 pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
 
-/// Most bytes of entries in memory: the newest entries, which are sent to the peers. Older entries
-/// are read from disk for slow peers.
+/// Maximum bytes of entries cached in memory: the newest entries, which are sent to the peers.
+/// Older entries are read from disk for slow peers.
 const CACHE_BYTES_MAX: usize = 4 << 20;
 
-/// Most bytes of entries in one message to a peer, unless a single entry is larger.
+/// Maximum bytes of entries in one message to a peer, unless a single entry is larger.
 const READ_BYTES_MAX: usize = 1 << 20;
 
 /// Upper bounds in seconds of the fsync histogram's buckets; one more bucket is unbounded.
@@ -76,7 +76,7 @@ pub(super) struct Options {
     pub(super) keys: Keys,
     /// The last entry of the newest good snapshot.
     pub(super) snapshot: Option<LogId>,
-    /// Whether a single server continues with the rest of a damaged log.
+    /// Whether a single server continues with what remains of a corrupt log.
     pub(super) accept_loss: bool,
     /// The lock on the directory, held as long as the log's files may be written.
     pub(super) _lock: Option<File>,
@@ -112,7 +112,7 @@ pub(super) struct StoreState {
     pub(super) inner: Mutex<Inner>,
     pub(super) spare: Arc<Spare>,
     pub(super) keys: Keys,
-    /// Bytes that were appended since the last snapshot that they caused.
+    /// Bytes appended since the last snapshot that was triggered by log size.
     pub(super) bytes: AtomicU64,
 }
 
@@ -160,12 +160,13 @@ pub(super) enum MetaChange {
 }
 
 impl Log {
-    /// Whether proposals must be refused because the disk is full.
+    /// Whether proposals must be rejected because the disk is full.
     pub(super) fn is_full(&self) -> bool {
         self.0.spare.is_full()
     }
 
-    /// Whether the disk only has room for the prepared files; the receiver also gets every change.
+    /// Whether the disk only has space for the preallocated files; the receiver is notified of
+    /// every change.
     pub(super) fn low(&self) -> watch::Receiver<bool> {
         self.0.spare.low()
     }
@@ -175,18 +176,18 @@ impl Log {
         lock(&self.0.inner).meta.heal
     }
 
-    /// Records that the lost entries are complete again.
+    /// Records that the lost entries have been recovered.
     pub(super) async fn healed(&self) -> io::Result<()> {
         self.meta(MetaChange::Healed).await
     }
 
-    /// Writes new entries into a segment that needs no older key, and deletes segments that are no
-    /// longer needed. Returns the highest index of those that need an older key or are in plain;
-    /// `None` if there are none.
+    /// Switches new entries to a segment that needs no older key, and deletes segments that are no
+    /// longer needed. Returns the highest index in segments that need an older key or are
+    /// unencrypted; `None` if there are none.
     pub(super) async fn leave_older_keys(&self) -> io::Result<Option<u64>> {
         let (done, wait) = oneshot::channel();
         self.send(Op::LeaveOlderKeys { done })?;
-        wait.await.map_err(|_| io::Error::other("the log is closed"))?
+        wait.await.map_err(|_| io::Error::other("the Raft log is closed"))?
     }
 
     /// The last durable vote.
@@ -199,7 +200,7 @@ impl Log {
         lock(&self.0.inner).last()
     }
 
-    /// The reason why the log ended; `None` while it runs.
+    /// Why the log stopped; `None` while it is running.
     pub(super) fn failed(&self) -> Option<String> {
         lock(&self.0.inner).failed.clone()
     }
@@ -224,19 +225,19 @@ impl Log {
         over
     }
 
-    /// Writes the queue and ends both threads. No entry can be appended afterwards.
+    /// Flushes the queue and stops both threads. No entry can be appended afterwards.
     pub(super) fn close(&self) {
         lock(&self.0.ops).take();
         self.0.spare.stop();
         for thread in lock(&self.0.threads).drain(..) {
             if thread.join().is_err() {
-                tracing::error!("a thread of the log panicked");
+                tracing::error!("a Raft log thread panicked");
             }
         }
     }
 
     fn send(&self, op: Op) -> io::Result<()> {
-        let closed = || io::Error::other("the log is closed");
+        let closed = || io::Error::other("the Raft log is closed");
         if let Some(why) = &lock(&self.0.inner).failed {
             return Err(io::Error::other(why.clone()));
         }
@@ -247,7 +248,7 @@ impl Log {
     async fn meta(&self, change: MetaChange) -> io::Result<()> {
         let (done, wait) = oneshot::channel();
         self.send(Op::Meta { change, done })?;
-        wait.await.map_err(|_| io::Error::other("the log is closed"))?
+        wait.await.map_err(|_| io::Error::other("the Raft log is closed"))?
     }
 
     /// Reads entries from `start` to before `end`: at least one if there is one, then as many as
@@ -276,7 +277,10 @@ impl Log {
             .map(|(id, cached, position, file)| match (cached, position, file) {
                 (Some((kind, bytes)), ..) => entry(id, kind, bytes),
                 (None, Some(position), Some(file)) => read_entry(id, position, &file, &self.0.keys),
-                _ => Err(io::Error::other(format!("entry {} is nowhere", id.index))),
+                _ => Err(io::Error::other(format!(
+                    "entry {} is neither in memory nor on disk",
+                    id.index
+                ))),
             })
             .collect()
     }
@@ -293,7 +297,10 @@ impl Inner {
             self.cached_from = id.index;
         } else if id.index != self.first + self.slots.len() as u64 {
             let last = self.first + self.slots.len() as u64 - 1;
-            return Err(io::Error::other(format!("entry {} after entry {last}", id.index)));
+            return Err(io::Error::other(format!(
+                "cannot append entry {} after entry {last}",
+                id.index
+            )));
         }
         self.cached_bytes += bytes.len();
         self.slots.push_back(Slot { id, cached: Some((kind, bytes)), position: None });
@@ -360,8 +367,8 @@ fn read_entry(id: LogId, position: RecordPosition, file: &File, keys: &Keys) -> 
     let mut bytes = vec![0; position.bytes];
     file.read_exact_at(&mut bytes, position.offset)?;
     let Some((record, _)) = Record::decode(&bytes).filter(|(r, _)| r.index == id.index) else {
-        // Ends the log instead of sending a damaged entry; the next start repairs it.
-        let what = format!("entry {} in segment {} is damaged", id.index, position.segment);
+        // Stops the log instead of sending a corrupt entry; the next start repairs it.
+        let what = format!("entry {} in segment {} is corrupt", id.index, position.segment);
         return Err(io::Error::new(io::ErrorKind::InvalidData, what));
     };
     if record.kind != Kind::Encrypted {

@@ -21,8 +21,8 @@ use super::{
 };
 
 impl<M: StateMachine> RaftNode<M> {
-    /// The time since the last answer of each other server; for the leader only. Servers that never
-    /// answered are missing.
+    /// The time since each other server last responded; leader only. Servers that never responded
+    /// are omitted.
     pub fn answered(&self) -> BTreeMap<NodeId, Duration> {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -30,9 +30,9 @@ impl<M: StateMachine> RaftNode<M> {
         all.filter_map(|(id, at)| Some((*id, at.as_ref()?.elapsed()))).collect()
     }
 
-    /// The time for which each other server has been silent; `None` when this server does not lead,
-    /// since only the leader gets answers. A server that never answered counts as silent since this
-    /// server became the leader.
+    /// How long each other server has been unreachable; `None` if this server is not the leader,
+    /// since only the leader gets responses. A server that never responded is considered
+    /// unreachable since this server became the leader.
     pub fn silence(&self) -> Option<BTreeMap<NodeId, Duration>> {
         let led = lock(&self.0.led_since).filter(|_| self.is_leader())?.elapsed();
         let answered = self.answered();
@@ -55,11 +55,11 @@ impl<M: StateMachine> RaftNode<M> {
         self.0.raft.is_initialized().await.map_err(stopped)
     }
 
-    /// Adds a server as a learner, and makes it a voter once it has caught up. Leader only; a
+    /// Adds a server as a learner, and promotes it to voter once it has caught up. Leader only; a
     /// repeated call continues where the last one stopped.
     ///
-    /// With `replaced`, the same change removes that member, so that exactly one of the two counts
-    /// at any moment.
+    /// With `replaced`, the same change removes that member, so that exactly one of the two is a
+    /// voter at any moment.
     pub async fn add(
         &self,
         id: NodeId,
@@ -75,16 +75,26 @@ impl<M: StateMachine> RaftNode<M> {
             ChangeMembers::Batch(std::iter::once(joins).chain(leaves).collect())
         };
         let vote = || self.0.raft.change_membership(voters(), false);
-        self.change(deadline, vote, "a majority did not agree in time").await
+        self.change(
+            deadline,
+            vote,
+            "timed out waiting for a quorum to commit the membership change",
+        )
+        .await
     }
 
-    /// Gives a member another address. Leader only. Each request names the server for which it is
-    /// meant, so a wrong address lets no server count twice.
+    /// Changes a member's address. Leader only. Each request identifies its target server, so a
+    /// wrong address cannot make a server count twice.
     pub async fn set_address(&self, id: NodeId, address: &str) -> Result<(), Error> {
         let deadline = Instant::now() + self.0.config.timeout;
         let moved = || ChangeMembers::SetNodes(BTreeMap::from([(id, BasicNode::new(address))]));
         let change = || self.0.raft.change_membership(moved(), true);
-        self.change(deadline, change, "a majority did not agree in time").await
+        self.change(
+            deadline,
+            change,
+            "timed out waiting for a quorum to commit the membership change",
+        )
+        .await
     }
 
     /// Removes a server, voter or learner. Leader only. A leader that is removed steps down.
@@ -98,11 +108,16 @@ impl<M: StateMachine> RaftNode<M> {
         }
         let deadline = Instant::now() + self.0.config.timeout;
         let change = || self.0.raft.change_membership(leaving(member), false);
-        self.change(deadline, change, "a majority did not agree in time").await
+        self.change(
+            deadline,
+            change,
+            "timed out waiting for a quorum to commit the membership change",
+        )
+        .await
     }
 
-    /// Changes the members; waits while another change is under way, or while the leader is not yet
-    /// confirmed.
+    /// Changes the membership; waits while another change is in progress, or while the leader is
+    /// not yet confirmed.
     async fn change<T, F>(
         &self,
         deadline: Instant,

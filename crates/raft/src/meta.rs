@@ -1,10 +1,10 @@
-//! The few facts besides the log that must never be lost or go back: the vote, the last purged
-//! entry, and whether entries are being fetched again.
+//! The metadata that must never be lost or regress: the vote, the last purged entry, and whether
+//! entries are being fetched again.
 //!
-//! One file with two equal slots, written one after the other with an fsync each. When a power
-//! failure interrupts the write of one slot, the other slot is intact. A slot that is damaged later
-//! never brings an older vote back, since the other slot has the same content. The file is written
-//! in place, so that a vote can be stored on a full disk.
+//! One file with two identical slots, written one after the other with an fsync each. If a power
+//! failure interrupts the write of one slot, the other slot is intact. A slot that is corrupted
+//! later never brings an older vote back, since the other slot has the same content. The file is
+//! written in place, so that a vote can be stored on a full disk.
 
 use std::{
     collections::BTreeSet,
@@ -35,14 +35,14 @@ const MAGIC: u32 = 0x4d53_4d54;
 pub(super) struct Meta {
     #[serde(default, skip_serializing)]
     pub(super) version: FirstVersion,
-    /// Raised by one with every write.
+    /// Incremented on every write.
     pub(super) generation: u64,
     #[serde(with = "stored")]
     pub(super) vote: Option<Vote>,
     /// The last entry that was deleted because a snapshot contains its effect.
     #[serde(with = "stored")]
     pub(super) purged: Option<LogId>,
-    /// Voters of the last membership in the log. With a damaged log, they show whether other
+    /// Voters of the last membership in the log. If the log is corrupt, they show whether other
     /// servers have a copy of it.
     pub(super) voters: BTreeSet<u64>,
     /// While set, entries up to this index were lost here and are fetched from the leader. Until
@@ -67,7 +67,7 @@ impl MetaFile {
         let partial = path.with_extension("new");
         let meta = Meta { generation: 1, ..Meta::default() };
         let slot = encode(&meta);
-        let at = || format!("create {}", path.display());
+        let at = || format!("cannot create {}", path.display());
         let written = disk.write_file(&partial, &mut |file| file.write_all(&slot.repeat(2)));
         written.map_err(Error::io(at()))?;
         std::fs::rename(&partial, path).map_err(Error::io(at()))?;
@@ -76,9 +76,9 @@ impl MetaFile {
         Self::open(path)
     }
 
-    /// Opens the file and reads the newest undamaged slot.
+    /// Opens the file and reads the newest intact slot.
     pub(super) fn open(path: &Path) -> Result<(Self, Meta), Error> {
-        let at = || format!("read {}", path.display());
+        let at = || format!("cannot read {}", path.display());
         let bytes = std::fs::read(path).map_err(Error::io(at()))?;
         let file = OpenOptions::new().read(true).write(true).open(path).map_err(Error::io(at()))?;
         let slots = bytes.chunks(SLOT_BYTES).filter_map(undamaged);
@@ -86,9 +86,9 @@ impl MetaFile {
         let slots = slots.map_err(|_| Error::Newer(path.display().to_string()))?;
         let Some(meta) = slots.into_iter().max_by_key(|meta| meta.generation) else {
             return Err(Error::Damaged {
-                what: format!("{} is damaged in both copies", path.display()),
+                what: format!("both copies of the metadata in {} are corrupt", path.display()),
                 hint: format!(
-                    "how this server voted is lost, so it may not vote again. {REJOIN_ADVICE}"
+                    "this server's vote record is lost, so it cannot safely vote again. {REJOIN_ADVICE}"
                 ),
             });
         };
@@ -109,7 +109,7 @@ impl MetaFile {
 }
 
 fn encode(meta: &Meta) -> Vec<u8> {
-    let json = serde_json::to_vec(meta).expect("plain values become JSON");
+    let json = serde_json::to_vec(meta).expect("plain values serialize to JSON");
     assert!(json.len() <= SLOT_BYTES - SLOT_HEADER_BYTES, "a slot holds about 150 voters");
     let len = u32::try_from(json.len()).expect("bounded by a slot");
     let mut slot = Vec::with_capacity(SLOT_BYTES);
@@ -122,7 +122,7 @@ fn encode(meta: &Meta) -> Vec<u8> {
     slot
 }
 
-/// The JSON of a slot, if its checksum is right.
+/// The JSON of a slot, if its checksum is valid.
 fn undamaged(slot: &[u8]) -> Option<&[u8]> {
     let word = |at: usize| -> Option<u32> {
         Some(u32::from_le_bytes(slot.get(at..at + 4)?.try_into().ok()?))

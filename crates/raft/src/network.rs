@@ -1,5 +1,4 @@
-//! Connections between servers: one for each peer and purpose, on which requests are answered in
-//! order.
+//! Connections between servers: one per peer and purpose, with responses in request order.
 //!
 //! Heartbeats, entries and snapshots have separate connections, so a long snapshot never delays a
 //! heartbeat. A connection that failed in the middle of a request is dropped.
@@ -36,7 +35,7 @@ use super::{
     mutex::lock,
     types::{NodeId, Snapshot, SnapshotBytes, Types, Vote},
     wire::{
-        AppendAnswer, AppendRequest, Kind, SnapshotHead, To, bad, encode_append, read_frame,
+        AppendReply, AppendRequest, Kind, SnapshotHead, To, bad, encode_append, read_frame,
         write_frame,
     },
 };
@@ -55,8 +54,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 /// A connection attempt.
 pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn ByteStream>>> + Send>>;
 
-/// Connects to other servers. Only this trait proves the identity of the other server: the log
-/// trusts all messages on a stream.
+/// Connects to other servers. Only this trait authenticates the other server: the log trusts all
+/// messages on a stream.
 pub trait Dial: Send + Sync + 'static {
     /// Connects to a member's address, `host:port`.
     fn dial(&self, address: &str) -> Connecting;
@@ -101,10 +100,11 @@ impl Dial for TlsDial {
     }
 }
 
-/// The newest address of each member. openraft keeps its connection to a member that moves.
+/// The latest address of each member. openraft keeps its connection when a member's address
+/// changes.
 pub(super) type Addresses = Arc<Mutex<BTreeMap<NodeId, String>>>;
 
-/// Makes connections for openraft.
+/// Creates connections for openraft.
 pub(super) struct Network {
     pub(super) dial: Arc<dyn Dial>,
     pub(super) addresses: Addresses,
@@ -124,13 +124,13 @@ impl RaftNetworkFactory<Types> for Network {
 /// The connection to one peer for one purpose.
 pub(super) struct Connection {
     dial: Arc<dyn Dial>,
-    /// The id of the server whose answers are expected. Another server may have taken its address,
-    /// without the votes of the expected server.
+    /// The ID of the server that is expected to respond. Another server may have taken over its
+    /// address, without the expected server's vote history.
     id: NodeId,
     address: String,
-    /// The addresses that count in place of `address`.
+    /// The addresses that take precedence over `address`.
     newer: Addresses,
-    /// Where the answers to heartbeats and entries are noted for the read lease.
+    /// Records responses to heartbeats and entries for the read lease.
     holds: VoteHolds,
     /// In a mutex only because openraft requires networks to be `Sync`.
     stream: Mutex<Option<Box<dyn ByteStream>>>,
@@ -148,7 +148,7 @@ impl Connection {
         }
     }
 
-    /// Sends one request and reads its answer; connects first when necessary.
+    /// Sends one request and reads its response; connects first if necessary.
     pub(super) async fn request<Q: Serialize, A: DeserializeOwned>(
         &mut self,
         kind: Kind,
@@ -168,7 +168,8 @@ impl Connection {
         deadline: Duration,
     ) -> io::Result<Vec<u8>> {
         let whole = self.call_unbounded(kind, body, parts);
-        let late = || io::Error::new(io::ErrorKind::TimedOut, format!("no answer in {deadline:?}"));
+        let late =
+            || io::Error::new(io::ErrorKind::TimedOut, format!("no response within {deadline:?}"));
         tokio::time::timeout(deadline, whole).await.map_err(|_| late())?
     }
 
@@ -178,8 +179,8 @@ impl Connection {
         body: &[u8],
         parts: Option<&SnapshotBytes>,
     ) -> io::Result<Vec<u8>> {
-        // Taken out of its place, so that a request that fails or is cancelled in the middle leaves
-        // no connection behind.
+        // Take the stream, so that a request that fails or is canceled midway leaves no connection
+        // behind.
         let kept = self.kept().take();
         if let Some(mut stream) = kept
             && let Ok(answer) = exchange(&mut *stream, kind, body, parts).await
@@ -191,7 +192,7 @@ impl Connection {
         // repeated.
         let address = lock(&self.newer).get(&self.id).unwrap_or(&self.address).clone();
         let dialed = tokio::time::timeout(DIAL_TIMEOUT, self.dial.dial(&address));
-        let late = |_| io::Error::new(io::ErrorKind::TimedOut, "connecting takes too long");
+        let late = |_| io::Error::new(io::ErrorKind::TimedOut, "connection timed out");
         let mut stream = dialed.await.map_err(late)??;
         let answer = exchange(&mut *stream, kind, body, parts).await?;
         *self.kept() = Some(stream);
@@ -219,7 +220,7 @@ async fn exchange(
         Some((Kind::Failed, why)) => {
             Ok(Err(io::Error::other(String::from_utf8_lossy(&why).into_owned())))
         }
-        Some((kind, _)) => Err(bad(format!("{kind:?} is not an answer"))),
+        Some((kind, _)) => Err(bad(format!("{kind:?} is not a response"))),
         None => Err(io::ErrorKind::UnexpectedEof.into()),
     }
 }
@@ -240,10 +241,10 @@ impl RaftNetworkV2<Types> for Connection {
             let body = encode_append(self.id, request)?;
             let answer = self.call(Kind::Append, &body, None, option.hard_ttl()).await?;
             let (response, hold_ms) = match serde_json::from_slice(&answer)? {
-                AppendAnswer::WithHold { response, hold_ms } => (response, Some(hold_ms)),
-                AppendAnswer::Plain(response) => (response, None),
+                AppendReply::WithHold { response, hold_ms } => (response, Some(hold_ms)),
+                AppendReply::Plain(response) => (response, None),
             };
-            // A peer that has voted in a later term holds nothing for this leader.
+            // A peer that has voted in a later term does not withhold votes for this leader.
             let follows = !matches!(response, AppendEntriesResponse::HigherVote(_));
             self.holds.note(self.id, hold_ms.filter(|_| follows));
             Ok(response)

@@ -40,11 +40,11 @@ use super::{
     wire::Kind,
 };
 
-/// The time between two attempts at an operation that only has to wait: for a majority to confirm a
-/// new leader, or for another process to release the directory.
+/// The retry interval for an operation that only has to wait: for a quorum to confirm a new leader,
+/// or for another process to release the directory.
 pub(super) const RETRY: Duration = Duration::from_millis(10);
 
-/// Most time that a proposal waits, at a leader with a full disk, until another server leads.
+/// How long a proposal waits at a leader with a full disk for another server to become leader.
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 
 /// The fixed cost of a proposal, added to its bytes.
@@ -70,12 +70,13 @@ pub(super) struct Inner<M: StateMachine> {
     pub(super) role: watch::Receiver<Role>,
     pub(super) applied: watch::Receiver<AppliedIndex>,
     pub(super) room: Semaphore,
-    /// Whether this node is handing over the lead, so that another server may lead at any moment.
+    /// Whether this node is transferring leadership, so that another server may become leader at
+    /// any moment.
     pub(super) handing_over: AtomicBool,
-    /// The times for which the peers refuse votes.
+    /// How long the peers reject vote requests.
     pub(super) holds: VoteHolds,
-    /// The time before which this node neither votes nor stands for election: it may have answered
-    /// a leader just before it restarted.
+    /// The time before which this node neither votes nor stands for election: it may have
+    /// acknowledged a leader just before it restarted.
     pub(super) votes_from: Instant,
     /// The time at which this node last became the leader.
     pub(super) led_since: Mutex<Option<Instant>>,
@@ -85,25 +86,25 @@ pub(super) struct Inner<M: StateMachine> {
     pub(super) has_older_member: AtomicBool,
     /// The keys that encrypt the log and the snapshots.
     pub(super) keys: Keys,
-    /// Whether something needs another key than the newest, or is in plain.
+    /// Whether any data needs a key other than the newest, or is unencrypted.
     pub(super) needs_older_keys: AtomicBool,
-    /// The reason why the machine refused an entry.
+    /// Why the state machine rejected an entry.
     pub(super) refusal: Refusal,
     pub(super) tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl<M: StateMachine> RaftNode<M> {
-    /// The id of this node, drawn at random when its directory was created.
+    /// The ID of this node, generated at random when its directory was created.
     pub fn id(&self) -> NodeId {
         self.0.id
     }
 
-    /// Proposes one entry. Returns the machine's answer once a majority has the entry on disk and
-    /// it is applied here.
+    /// Proposes one entry. Returns the state machine's response once a quorum has the entry on disk
+    /// and it is applied here.
     ///
     /// Right after an election the leader is not yet confirmed, or there is no leader; the call
     /// waits for both within [`Config::timeout`]. A failed proposal may still be committed later
-    /// ([`ProposeError::Uncertain`]): repeat it with the same request id inside.
+    /// ([`ProposeError::Uncertain`]): retry it with the same request ID inside.
     pub async fn propose(&self, entry: impl Into<Vec<u8>>) -> Result<M::Response, ProposeError> {
         let entry: Vec<u8> = entry.into();
         if entry.len() > ENTRY_BYTES_MAX {
@@ -128,8 +129,8 @@ impl<M: StateMachine> RaftNode<M> {
                 return Err(ProposeError::Uncertain);
             };
             let forward = match written {
-                // The entry is committed, but its answer is lost; a repetition of the request gets
-                // the answer.
+                // The entry is committed, but its response is lost; retrying the request returns
+                // the response.
                 Ok(response) => return response.data.take().ok_or(ProposeError::Uncertain),
                 Err(error) => not_written(error).map_err(|failed| match failed {
                     ProposalFailure::Unknown => ProposeError::Uncertain,
@@ -144,12 +145,12 @@ impl<M: StateMachine> RaftNode<M> {
         }
     }
 
-    /// Whether this node leads, to its knowledge.
+    /// Whether this node believes that it is the leader.
     pub fn is_leader(&self) -> bool {
         self.0.role.borrow().is_leader
     }
 
-    /// The leader; the receiver also gets every change.
+    /// The leader; the receiver is notified of every change.
     pub fn role(&self) -> watch::Receiver<Role> {
         self.0.role.clone()
     }
@@ -168,16 +169,17 @@ impl<M: StateMachine> RaftNode<M> {
         members.nodes().map(member).collect()
     }
 
-    /// The last applied entry of this node; the receiver also gets every change.
+    /// The last applied entry of this node; the receiver is notified of every change.
     pub fn applied(&self) -> watch::Receiver<AppliedIndex> {
         self.0.applied.clone()
     }
 
-    /// Returns when this node's machine has applied every entry that was acknowledged before the
-    /// call; reads after it are linearizable.
+    /// Returns when this node's state machine has applied every entry that was acknowledged before
+    /// the call; reads after it are linearizable.
     ///
-    /// A leader with a valid lease (monotonic time) answers from memory; otherwise it asks a
-    /// majority. A follower asks the leader and waits until it has caught up. Returns the index.
+    /// A leader with a valid lease (monotonic time) responds from memory; otherwise it confirms
+    /// with a quorum. A follower queries the leader and waits until it has caught up. Returns the
+    /// index.
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
         let deadline = Instant::now() + self.0.config.timeout;
         let index = self.read_index(deadline).await?;
@@ -185,16 +187,16 @@ impl<M: StateMachine> RaftNode<M> {
         let caught_up = applied.wait_for(|applied| applied.index >= Some(index));
         match tokio::time::timeout_at(deadline, caught_up).await {
             Ok(Ok(_)) => Ok(index),
-            Ok(Err(_)) => Err(ReadError::Stopped(self.why(&"the machine has stopped"))),
+            Ok(Err(_)) => Err(ReadError::Stopped(self.why(&"the state machine has stopped"))),
             Err(_) => Err(ReadError::Behind),
         }
     }
 
-    /// The index applied here, when no newer entry can be acknowledged. A leader answers a proposal
-    /// once the entry is applied here, so two conditions are enough. First, no other server leads:
-    /// a majority has answered a moment ago, and elects no other leader until it has heard nothing
-    /// for a while. Second, the first entry of this term is applied, and with it every entry that
-    /// earlier leaders have acknowledged.
+    /// The locally applied index, if no newer entry can have been acknowledged. A leader
+    /// acknowledges a proposal once the entry is applied here, so two conditions suffice. First, no
+    /// other server is the leader: a quorum responded recently, and elects no other leader until it
+    /// has received nothing for a while. Second, the first entry of this term is applied, and with
+    /// it every entry that earlier leaders acknowledged.
     fn leased_index(&self) -> Option<u64> {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -207,7 +209,7 @@ impl<M: StateMachine> RaftNode<M> {
         self.0.applied.borrow().index.filter(|_| leads)
     }
 
-    /// The time after the answer of a majority of these voters in which none of them votes.
+    /// How long after a quorum of these voters has responded none of them votes.
     pub(super) fn lease(&self, voters: impl Iterator<Item = NodeId>) -> Duration {
         let own = Duration::from_millis(self.0.raft.config().election_timeout_max);
         self.0.holds.lease(own, voters)
@@ -226,7 +228,7 @@ impl<M: StateMachine> RaftNode<M> {
                 let left = deadline.saturating_duration_since(Instant::now());
                 match connection.request(Kind::ReadIndex, &(), left).await {
                     Ok(index) => return Ok(index),
-                    // The leader may have failed or lost the lead: find the present leader.
+                    // The leader may have failed or lost leadership: find the current leader.
                     Err(error) => {
                         tracing::debug!(%error, leader = leader.id, "no read index");
                         peer = None;
@@ -240,7 +242,7 @@ impl<M: StateMachine> RaftNode<M> {
         }
     }
 
-    /// The read index if this node leads, otherwise the likely leader.
+    /// The read index if this node is the leader, otherwise the likely leader.
     pub(super) async fn local_read_index(&self) -> Result<Result<u64, Option<Member>>, ReadError> {
         if let Some(index) = self.leased_index() {
             return Ok(Ok(index));
@@ -299,7 +301,7 @@ impl<M: StateMachine> RaftNode<M> {
         compared
     }
 
-    /// The present status of this node.
+    /// The current status of this node.
     pub fn metrics(&self) -> Metrics {
         let raft = self.0.raft.metrics().borrow_watched().clone();
         let index = |id: Option<super::types::LogId>| id.map(|id| id.index);
@@ -326,7 +328,7 @@ impl<M: StateMachine> RaftNode<M> {
     }
 
     /// Waits until this node stops, because its disk failed or it was shut down, and returns the
-    /// reason. The process should end then.
+    /// reason. The process should then exit.
     pub async fn stopped(&self) -> String {
         let mut metrics = self.0.raft.metrics();
         loop {
@@ -358,8 +360,8 @@ impl<M: StateMachine> RaftNode<M> {
         Some(Member { id, address, voter: true })
     }
 
-    /// The reason for a stop: that of the machine or of the log if there is one, since it names the
-    /// cause; otherwise `error`.
+    /// The reason for a stop: that of the state machine or the log if there is one, since it gives
+    /// the root cause; otherwise `error`.
     pub(super) fn why(&self, error: &dyn fmt::Display) -> String {
         let refusal = self.0.refusal.get().cloned();
         refusal.or_else(|| self.0.log.failed()).unwrap_or_else(|| error.to_string())
@@ -387,10 +389,10 @@ pub(super) fn stopped(error: impl fmt::Display) -> Error {
 /// The outcome of a proposal that openraft did not confirm.
 #[derive(Debug, PartialEq, Eq)]
 enum ProposalFailure {
-    /// Entries of another leader replaced those of this one; the other leader may have the entry or
-    /// not.
+    /// Another leader's entries replaced this leader's; the other leader may or may not have the
+    /// entry.
     Unknown,
-    /// The log ended; the text is the reason.
+    /// The log stopped; the text is the reason.
     Stopped(String),
 }
 
@@ -413,8 +415,7 @@ mod tests {
 
     use super::*;
 
-    /// What must not happen: a write that may have been committed is reported as failed, and
-    /// repeated.
+    /// A write that may have been committed must not be reported as failed, which would repeat it.
     #[test]
     fn discarded_entry_has_an_unknown_outcome_not_a_failure() {
         let of = |error| not_written(RaftError::APIError(error));

@@ -1,4 +1,4 @@
-//! Opens the log: reads it, repairs the effects of a crash, and refuses worse damage.
+//! Opens the log: reads it, repairs the effects of a crash, and fails on worse corruption.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,11 +23,11 @@ use super::{
 impl Log {
     /// Opens or creates the log in a directory, and repairs the effects of a crash.
     ///
-    /// An incomplete write at the end is removed. After damage, everything behind it is removed too
+    /// An incomplete write at the end is removed. Everything after a corrupt record is removed too
     /// if other servers have it, and this server does not vote until it has fetched these entries
     /// again. If no other server has them, the result is an error, and nothing is changed.
     pub(super) fn open(options: Options) -> Result<Self, Error> {
-        let at = format!("open the log in {}", options.dir.display());
+        let at = format!("cannot open the Raft log in {}", options.dir.display());
         private_dir(&options.dir).map_err(Error::io(&at))?;
         let segments = read_segments(&options.dir).map_err(Error::io(&at))?;
         let (meta_file, mut meta) = open_meta(&options, segments.is_empty())?;
@@ -64,7 +64,10 @@ impl Log {
         let flusher = Flusher::new(shared.clone(), options, meta_file, end, scan);
         let spawn = |name: &'static str, run: Box<dyn FnOnce() + Send>| {
             let run = move || supervisor::critical_thread(name, run);
-            std::thread::Builder::new().name(name.into()).spawn(run).map_err(Error::io("a thread"))
+            std::thread::Builder::new()
+                .name(name.into())
+                .spawn(run)
+                .map_err(Error::io("cannot start a thread"))
         };
         let keep = spawn("log-spare", Box::new(move || spare.keep(&dir, &*disk, bytes)))?;
         let flush = spawn("log-flush", Box::new(move || flusher.run(&ops)))?;
@@ -73,9 +76,9 @@ impl Log {
     }
 }
 
-/// Checks that every key is there which the entries need, and decides whether new ones are
-/// encrypted: in a log that has some already, and in a new one. The other logs wait until no server
-/// of an older release could have to read them.
+/// Checks that every key the entries need is present, and decides whether to encrypt new entries.
+/// They are encrypted in a new log, and in one that already has encrypted entries. Other logs wait
+/// until no server of an older release could need to read them.
 fn use_keys(options: &Options, scan: &Scan, purged: u64) -> Result<(), Error> {
     let mut is_on = options.snapshot.is_none() && scan.contents.is_empty();
     for (number, content) in &scan.contents {
@@ -112,8 +115,8 @@ fn inner(meta: Meta, scan: &Scan, files: BTreeMap<u64, Arc<File>>) -> Inner {
     }
 }
 
-/// The bytes of the entries that no snapshot covers. They count for the next snapshot: otherwise
-/// a server that restarts often would apply more entries each time.
+/// The bytes of the entries that no snapshot covers. They count toward the next snapshot: otherwise
+/// a server that restarts often would replay more entries each time.
 fn bytes_after(snapshot: Option<LogId>, scan: &Scan) -> u64 {
     let uncovered = scan.entries.iter().filter(|entry| entry.index >= next_of(snapshot));
     uncovered.map(|entry| entry.position.bytes as u64).sum()
@@ -144,8 +147,8 @@ fn gone(what: &str) -> Error {
     Error::Damaged {
         what: what.into(),
         hint: format!(
-            "nothing here says how much is lost. {REJOIN_ADVICE}. Without any: restore the folder from \
-             a backup"
+            "the extent of the data loss is unknown. {REJOIN_ADVICE}. If no other server is running, restore the \
+             data directory from a backup"
         ),
     }
 }
@@ -175,7 +178,7 @@ fn check_snapshot(options: &Options, meta: &mut Meta, scan: &mut Scan, first: Op
         Tail::Clean | Tail::Torn => Some(scan.entries.back().map_or(0, |entry| entry.index)),
     };
     scan.tail = Tail::Damaged {
-        what: format!("no good snapshot covers the purged entries up to {}", purged.index),
+        what: format!("no valid snapshot covers the purged entries up to {}", purged.index),
         last_index: known.map(|known| known.max(purged.index)),
     };
     scan.entries.clear();
@@ -191,13 +194,15 @@ fn repair(
     scan: &Scan,
 ) -> Result<(), Error> {
     if options.accept_loss && meta.heal.take().is_some() {
-        tracing::error!("no longer fetching lost entries, as asked");
-        meta_file.write(meta, &*options.disk).map_err(Error::io("give up healing"))?;
+        tracing::error!("no longer fetching lost entries (--accept-loss)");
+        meta_file
+            .write(meta, &*options.disk)
+            .map_err(Error::io("cannot cancel the recovery of lost entries"))?;
     }
     let (what, last_index) = match &scan.tail {
         Tail::Clean => return Ok(()),
         Tail::Torn => {
-            tracing::warn!(end = ?scan.end, "cutting off a write that was never acknowledged");
+            tracing::warn!(end = ?scan.end, "truncating a write that was never acknowledged");
             return Ok(());
         }
         Tail::Damaged { what, last_index } => (what, *last_index),
@@ -205,7 +210,7 @@ fn repair(
     let alone = meta.voters.len() == 1;
     match last_index {
         _ if options.accept_loss => {
-            tracing::error!(%what, "going on without the lost entries, as asked");
+            tracing::error!(%what, "continuing without the lost entries (--accept-loss)");
         }
         _ if meta.voters.is_empty() => return Err(gone(what)),
         _ if alone => return Err(no_copy(what)),
@@ -215,7 +220,7 @@ fn repair(
             meta.heal = meta.heal.max(Some(last));
         }
     }
-    let at = format!("repair the log in {}", options.dir.display());
+    let at = format!("cannot repair the Raft log in {}", options.dir.display());
     meta_file.write(meta, &*options.disk).map_err(Error::io(&at))?;
     for number in segment_numbers(&options.dir).map_err(Error::io(&at))?.into_iter().rev() {
         if number > scan.end.0 {
@@ -228,15 +233,15 @@ fn repair(
 fn no_copy(what: &str) -> Error {
     Error::Damaged {
         what: what.into(),
-        hint: "this is the cluster's only voter, so no other server has the lost entries. \
-               Restore the data directory from a backup, or start once with \
-               `mainstay server --accept-loss`: everything before the damage is kept"
+        hint: "this is the cluster's only voter, so no other server has the lost entries. Restore the data \
+             directory from a backup, or start once with `mainstay server --accept-loss`, which keeps everything \
+             before the corruption"
             .into(),
     }
 }
 
-/// Opens all segments. Bytes behind the end of the last segment become zeros, and all bytes before
-/// it are durable afterwards.
+/// Opens all segments. Bytes past the end of the last segment are zeroed, and all bytes before it
+/// are durable afterwards.
 fn open_segments(
     options: &Options,
     end: Option<(u64, usize)>,

@@ -1,47 +1,45 @@
-//! Tells whether a disk is too slow for a leader. Pure.
+//! Determines whether a disk is too slow for a leader. Pure.
 //!
-//! One long fsync means little: a disk that is busy for a moment is no reason to change the leader.
-//! And a server that was slow counts as slow for some minutes more, so that the lead does not go to
-//! and fro.
+//! One long fsync means little: a briefly busy disk is no reason to change the leader. A server
+//! that was slow is considered slow for several more minutes, so that leadership does not flap.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The duration from which on fsyncs are slow: half of the shortest time after which followers
-/// stand for election.
+/// The threshold for a slow fsync: half the minimum election timeout.
 const SLOW: Duration = Duration::from_millis(300);
 
-/// The fsyncs that count: those of the last half minute, and not more than this number.
+/// The fsyncs that are considered: those of the last half minute, up to a maximum number.
 const RECENT: Duration = Duration::from_secs(30);
 const RECENT_MAX: usize = 64;
 
-/// Fewer fsyncs say nothing about a disk.
+/// Fewer fsyncs are too small a sample.
 const RECENT_MIN: usize = 5;
 
-/// An fsync that does not return for this time makes a disk slow by itself.
+/// A single fsync that blocks for this long marks the disk as slow.
 const STUCK: Duration = Duration::from_secs(10);
 
-/// The time without slowness after which a disk counts as quick again.
+/// The time without slowness after which a disk is considered fast again.
 const CALM: Duration = Duration::from_secs(300);
 
 /// The recent fsyncs of a log.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// The ends and the durations, the oldest first.
+    /// End times and durations, oldest first.
     recent: VecDeque<(Instant, Duration)>,
-    /// The beginning of the fsync that has not returned yet.
+    /// The start time of the fsync in progress.
     pending: Option<Instant>,
     /// The last moment at which the disk was slow.
     slow_at: Option<Instant>,
 }
 
 impl Pace {
-    /// Notes that an fsync begins.
+    /// Records the start of an fsync.
     pub(super) fn begin(&mut self, now: Instant) {
         self.pending = Some(now);
     }
 
-    /// Notes that the fsync has returned, and gives its duration.
+    /// Records the end of the fsync, and returns its duration.
     pub(super) fn end(&mut self, now: Instant) -> Duration {
         let took = self.pending.take().map_or(Duration::ZERO, |begun| now - begun);
         self.recent.push_back((now, took));
@@ -51,7 +49,7 @@ impl Pace {
         took
     }
 
-    /// Whether the disk is slow, or was a while ago.
+    /// Whether the disk is slow, or was recently.
     pub(super) fn is_slow(&mut self, now: Instant) -> bool {
         while self.recent.front().is_some_and(|(end, _)| now - *end > RECENT) {
             self.recent.pop_front();
@@ -74,8 +72,8 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The fsyncs (the second at which one begins, and its milliseconds), the seconds at which
-    /// somebody looks, and those of them at which the disk is slow.
+    /// The fsyncs (start second, duration in milliseconds), the seconds at which the disk is
+    /// checked, and those of them at which it is slow.
     type Row<'a> = (&'a str, Vec<(u64, u64)>, &'a [u64], &'a [u64]);
 
     #[test]

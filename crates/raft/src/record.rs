@@ -5,8 +5,8 @@
 //! bytes after it.
 //!
 //! An *epoch* is the time between two fsyncs. The first record of each epoch has a flag. A bad
-//! record before such a record was fsynced once, so it is damaged; it is not a write that a power
-//! failure interrupted.
+//! record before such a record was already fsynced, so it is corrupt rather than a write that a
+//! power failure interrupted.
 
 /// Bytes of the header before a payload.
 pub(super) const HEADER_BYTES: usize = 40;
@@ -80,8 +80,8 @@ impl<'a> Record<'a> {
         out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
     }
 
-    /// Reads the record at the beginning of `bytes`, and returns it with its length; `None` if
-    /// there is no complete, undamaged record that this release knows.
+    /// Reads the record at the start of `bytes`, and returns it with its length; `None` if there is
+    /// no complete, intact record that this release knows.
     pub(super) fn decode(bytes: &'a [u8]) -> Option<(Self, usize)> {
         let (len, total) = undamaged(bytes)?;
         let record = Self {
@@ -95,7 +95,7 @@ impl<'a> Record<'a> {
         Some((record, total))
     }
 
-    /// Whether `bytes` begin with an undamaged record of a kind that only a later release knows.
+    /// Whether `bytes` start with an intact record of a kind that only a later release knows.
     pub(super) fn is_newer(bytes: &[u8]) -> bool {
         undamaged(bytes).is_some() && Kind::of(bytes[12]).is_none()
     }
@@ -116,8 +116,8 @@ impl<'a> Record<'a> {
     }
 }
 
-/// The lengths of the payload and of the whole record at the beginning of `bytes`, if its checksum
-/// is right.
+/// The lengths of the payload and of the whole record at the start of `bytes`, if its checksum is
+/// valid.
 fn undamaged(bytes: &[u8]) -> Option<(usize, usize)> {
     if bytes.len() < HEADER_BYTES || u32_at(bytes, 0) != MAGIC {
         return None;

@@ -1,8 +1,8 @@
 //! Reads the segments of the log after a crash. Pure.
 //!
 //! The main question: is a bad record the end of a write that a power failure interrupted, or
-//! damage to a record that was fsynced? An interrupted write was never acknowledged, so it is
-//! removed. To remove a damaged record would silently lose an entry on which a majority may rely.
+//! corruption of a record that was fsynced? An interrupted write was never acknowledged, so it is
+//! removed. Removing a corrupt record would silently lose an entry that a quorum may rely on.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -31,9 +31,9 @@ pub(super) struct LiveEntry {
 pub(super) enum Tail {
     /// The log ends with a complete record.
     Clean,
-    /// The log ends with a write that was never acknowledged; the bytes behind the end are ignored.
+    /// The log ends with a write that was never acknowledged; the bytes past the end are ignored.
     Torn,
-    /// A record that was fsynced once is bad; the good records behind it may not be complete.
+    /// An fsynced record is corrupt; the valid records after it may be incomplete.
     Damaged {
         /// Segment, byte and reason, for the operator.
         what: String,
@@ -43,17 +43,17 @@ pub(super) enum Tail {
     },
 }
 
-/// What one segment ever contained.
+/// A summary of everything written to one segment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Content {
     /// The highest index.
     pub(super) highest: u64,
-    /// The keys that its proposals are encrypted with; `None` for those in plain.
+    /// The keys that its proposals are encrypted with; `None` for unencrypted ones.
     pub(super) keys: BTreeSet<Option<KeyId>>,
 }
 
 impl Content {
-    /// Notes an entry's record.
+    /// Accounts for an entry's record.
     pub(super) fn add(&mut self, kind: Kind, index: u64, payload: &[u8]) {
         self.highest = self.highest.max(index);
         match kind {
@@ -63,7 +63,7 @@ impl Content {
         }
     }
 
-    /// Whether new data is written differently: with another key, or no longer in plain.
+    /// Whether new data is written differently: with another key, or no longer unencrypted.
     pub(super) fn is_outdated(&self, current: Option<KeyId>) -> bool {
         self.keys.iter().any(|key| *key != current)
     }
@@ -78,9 +78,9 @@ pub(super) struct Scan {
     pub(super) committed: Option<(u64, u64)>,
     /// The highest epoch in the segments.
     pub(super) epoch: u64,
-    /// The segment and the byte at which the undamaged part ends.
+    /// The segment and the byte at which the intact part ends.
     pub(super) end: (u64, usize),
-    /// What each segment ever contained.
+    /// A summary of everything written to each segment.
     pub(super) contents: Vec<(u64, Content)>,
     pub(super) tail: Tail,
 }
@@ -126,15 +126,15 @@ pub(super) fn scan(segments: &[(u64, Vec<u8>)], purged: Option<u64>) -> Scan {
     scan
 }
 
-/// The place where the scan ended, if a record stands there that is whole, and of a kind that only
-/// a later release knows.
+/// The position where the scan ended, if the record there is intact and of a kind that only a later
+/// release knows.
 pub(super) fn newer(segments: &[(u64, Vec<u8>)], scan: &Scan) -> Option<String> {
     let (number, at) = scan.end;
     let (_, bytes) = segments.iter().find(|(segment, _)| *segment == number)?;
     Record::is_newer(bytes.get(at..)?).then(|| format!("log segment {number} at byte {at}"))
 }
 
-/// The reason why a segment file is damaged, found from its number and length alone.
+/// Why a segment file is corrupt, judging only by its number and length.
 fn misplaced(segments: &[(u64, Vec<u8>)], position: usize) -> Option<String> {
     let (number, bytes) = &segments[position];
     let before = position.checked_sub(1).map(|before| segments[before].0);
@@ -143,11 +143,11 @@ fn misplaced(segments: &[(u64, Vec<u8>)], position: usize) -> Option<String> {
     }
     let whole = Record::decode(bytes).and_then(|(first, _)| first.segment_bytes());
     (bytes.is_empty() || whole.is_some_and(|whole| whole > bytes.len() as u64))
-        .then(|| format!("log segment {number} is cut short"))
+        .then(|| format!("log segment {number} is truncated"))
 }
 
 impl Scan {
-    /// The last index of the undamaged part.
+    /// The last index of the intact part.
     fn last(&self, purged: Option<u64>) -> u64 {
         self.entries.back().map_or(purged.unwrap_or(0), |entry| entry.index)
     }
@@ -171,7 +171,7 @@ impl Scan {
             }
             Kind::Segment => {
                 if record.index != position.segment {
-                    return Err(format!("it says it is segment {}", record.index));
+                    return Err(format!("its header identifies it as segment {}", record.index));
                 }
                 if record.last_index() > self.last(purged) {
                     return Err(format!("entries up to {} are missing", record.last_index()));
@@ -201,19 +201,19 @@ impl Scan {
             None => purged.map_or(0, |purged| purged + 1),
         };
         if record.index != next {
-            return Err(format!("entry {} stands where {next} should", record.index));
+            return Err(format!("found entry {}, expected {next}", record.index));
         }
         self.entries.push_back(LiveEntry { index: record.index, term: record.term, position });
         Ok(())
     }
 }
 
-/// Decides what the bytes behind the last good record mean.
+/// Classifies the bytes after the last valid record.
 fn tail(segments: &[(u64, Vec<u8>)], at: usize, scan: &Scan, purged: Option<u64>) -> Tail {
     // A segment is fsynced before the next one begins.
     let fsynced = segments.len() > 1 || behind(segments, at).iter().any(|(_, r)| r.epoch_start);
     if fsynced {
-        return damaged(segments, at, "a record is bad", scan.last(purged));
+        return damaged(segments, at, "invalid record", scan.last(purged));
     }
     if zeros(&segments[0].1[at..]) { Tail::Clean } else { Tail::Torn }
 }
@@ -223,7 +223,7 @@ fn damaged(segments: &[(u64, Vec<u8>)], at: usize, why: &str, last: u64) -> Tail
     let last_index = behind.iter().map(|(_, r)| r.last_index()).max().unwrap_or(0).max(last);
     let last_index = Some(last_index);
     Tail::Damaged {
-        what: format!("log segment {} is damaged at byte {at}: {why}", segments[0].0),
+        what: format!("log segment {} is corrupt at byte {at}: {why}", segments[0].0),
         last_index,
     }
 }

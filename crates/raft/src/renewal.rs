@@ -1,7 +1,7 @@
-//! Encrypts again what an older key encrypted, or what an earlier release wrote in plain, until
-//! nothing needs the older keys any more.
+//! Re-encrypts data that was encrypted with an older key, or that an earlier release wrote
+//! unencrypted, until the older keys are no longer needed.
 //!
-//! Snapshots are written anew. The log is not: a snapshot takes the place of its older entries.
+//! Snapshots are rewritten. The log is not: a snapshot replaces its older entries.
 
 use std::{
     io,
@@ -16,13 +16,13 @@ use super::{
     node::{Inner, RaftNode, stopped},
 };
 
-/// The time between two looks at the key file and at what needs older keys.
+/// The interval between checks of the key file and of the data that needs older keys.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// The time until the next look after a step that takes some time.
+/// The delay before the next check while a step is in progress.
 const SOON: Duration = Duration::from_millis(500);
 
-/// What brings the log closer to needing no older key.
+/// The next step toward retiring older keys.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     /// Nothing needs an older key.
@@ -31,7 +31,7 @@ enum Step {
     Wait,
     /// A snapshot has to cover the entries.
     Snapshot,
-    /// The entries up to this index, which a snapshot covers, have to go.
+    /// The entries up to this index, which a snapshot covers, must be purged.
     Purge(u64),
 }
 
@@ -45,7 +45,7 @@ fn next(older: Option<u64>, snapshot: Option<u64>, applied: Option<u64>) -> Step
     }
 }
 
-/// Looks again and again. Ends with the node.
+/// Checks periodically until the node stops.
 pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
     let mut problem = String::new();
     while let Some(node) = inner.upgrade().map(RaftNode) {
@@ -70,20 +70,20 @@ fn text_of(error: &Error) -> String {
 }
 
 impl<M: StateMachine> RaftNode<M> {
-    /// Whether something on the disk still needs another key than the newest, or is in plain.
+    /// Whether any data on disk still needs a key other than the newest, or is unencrypted.
     pub fn needs_older_keys(&self) -> bool {
         self.0.needs_older_keys.load(Ordering::Relaxed)
     }
 }
 
 impl<M: StateMachine> Inner<M> {
-    /// Takes the next step; returns whether it goes on in the background.
+    /// Takes the next step; returns whether it continues in the background.
     async fn leave_older_keys(&self) -> Result<bool, Error> {
         let read = self.read_keys();
         if self.format.load(Ordering::Relaxed) >= ENCRYPTED_SINCE {
             self.keys.turn_on();
         }
-        let at = "encrypt the log again";
+        let at = "cannot re-encrypt the Raft log";
         let snapshots = self.snapshots.clone();
         let renewed = tokio::task::spawn_blocking(move || snapshots.leave_older_keys()).await;
         renewed.map_err(stopped)?.map_err(Error::io(at))?;
@@ -101,12 +101,15 @@ impl<M: StateMachine> Inner<M> {
         match step {
             Step::Nothing if !is_plain => {
                 if before {
-                    tracing::info!(event = "keys of the log", "nothing needs an older key");
+                    tracing::info!(event = "keys of the log", "older keys are no longer needed");
                 }
                 let (file, keys) = (self.config.key_file.clone(), self.keys.clone());
                 let disk = self.config.disk.clone();
                 let marked = tokio::task::spawn_blocking(move || file.mark_older(&keys, &*disk));
-                marked.await.map_err(stopped)?.map_err(Error::io("mark older keys"))?;
+                marked
+                    .await
+                    .map_err(stopped)?
+                    .map_err(Error::io("cannot mark older keys as unused"))?;
             }
             Step::Nothing | Step::Wait => {}
             Step::Snapshot => trigger.snapshot().await.map_err(stopped)?,
@@ -115,14 +118,14 @@ impl<M: StateMachine> Inner<M> {
         read.map(|()| is_under_way)
     }
 
-    /// Takes new keys from the file. The log goes on with those that it has when the file cannot be
-    /// used.
+    /// Loads new keys from the file. If the file cannot be used, the log continues with the keys it
+    /// has.
     fn read_keys(&self) -> Result<(), Error> {
         let file = &self.config.key_file;
-        let at = format!("read new keys from {}", file.path.display());
+        let at = format!("cannot read new keys from {}", file.path.display());
         let secrets = file.read().map_err(Error::io(&at))?;
         if !self.keys.newest_is_in(&secrets) {
-            let why = "it lacks the key in use: keep its line, and add the new key below";
+            let why = "the active key is missing from the file: keep its line, and add the new key below it";
             return Err(Error::io(at)(io::Error::other(why)));
         }
         self.keys.extend(&secrets).map_err(Error::io(at))

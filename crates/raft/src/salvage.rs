@@ -1,5 +1,5 @@
-//! Reads the state from the folder of a stopped server, for a cluster whose other servers are lost
-//! for good: without a majority, the server itself never leads again.
+//! Reads the state from the directory of a stopped server, for a cluster whose other servers are
+//! permanently lost: without a quorum, the server itself can never become leader again.
 
 use std::path::Path;
 
@@ -14,13 +14,14 @@ use super::{
     values::Config,
 };
 
-/// Brings `machine` to the state after the last entry in the folder.
+/// Brings `machine` to the state after the last entry in the directory.
 ///
-/// Nobody can say any more which of the last entries a majority had. All of them count, because an
-/// acknowledged entry is among them, if there is one. The folder is repaired as for a start.
+/// It is no longer possible to tell which of the last entries a quorum had. All of them are
+/// applied, because any of them may have been acknowledged. The directory is repaired as on
+/// startup.
 pub async fn salvage<M: StateMachine>(config: &Config, mut machine: M) -> Result<M, Error> {
     if !config.dir.join("log").exists() {
-        return Err(Error::Config(format!("{} holds no log", config.dir.display())));
+        return Err(Error::Config(format!("{} contains no Raft log", config.dir.display())));
     }
     let lock = lock_dir(&config.dir).await?;
     let (snapshots, log) = open_log(config, &config.key_file.open()?, lock)?;
@@ -36,7 +37,7 @@ async fn replay<M: StateMachine>(
     mut log: Log,
     machine: &mut M,
 ) -> Result<(), Error> {
-    let at = format!("read the log in {}", dir.display());
+    let at = format!("cannot read the Raft log in {}", dir.display());
     let mut next = 0;
     if let Some((meta, data)) = snapshots.read().map_err(Error::io(&at))? {
         machine.restore(&data).map_err(Error::Refused)?;

@@ -1,4 +1,4 @@
-//! The segment files of the log: their names, and the segment that is prepared ahead.
+//! The segment files of the log: their names, and the preallocated segment.
 
 use std::{
     fs::{File, OpenOptions},
@@ -33,7 +33,7 @@ fn spare_path(dir: &Path) -> PathBuf {
     dir.join("spare")
 }
 
-/// The segment that is prepared ahead. While there is no space for it, proposals are refused.
+/// The preallocated segment. While there is no space for it, proposals are rejected.
 pub(super) struct Spare {
     state: Mutex<SpareState>,
     changed: Condvar,
@@ -66,8 +66,8 @@ impl Spare {
         matches!(*lock(&self.state), SpareState::Ready)
     }
 
-    /// Whether the disk only has room for the prepared segment; the receiver also gets every
-    /// change.
+    /// Whether the disk only has space for the preallocated segment; the receiver is notified of
+    /// every change.
     pub(super) fn low(&self) -> watch::Receiver<bool> {
         self.low.subscribe()
     }
@@ -107,13 +107,13 @@ impl Spare {
                 Ok(()) => {
                     *state = SpareState::Ready;
                     if self.full.swap(false, Ordering::Relaxed) {
-                        tracing::info!("space is back: proposals are accepted again");
+                        tracing::info!("disk space is available: accepting proposals again");
                     }
                 }
                 Err(error) if is_full(&error) => {
                     self.low.send_replace(true);
                     if !self.full.swap(true, Ordering::Relaxed) {
-                        tracing::error!(%error, "the disk is full: proposals are refused");
+                        tracing::error!(%error, "disk full: rejecting proposals");
                     }
                     let wait = self.changed.wait_timeout(state, FULL_RETRY);
                     drop(wait.unwrap_or_else(PoisonError::into_inner));
@@ -131,7 +131,7 @@ impl Spare {
             match &*state {
                 SpareState::Ready => break,
                 SpareState::Failed(why) => return Err(io::Error::other(why.clone())),
-                SpareState::Stop => return Err(io::Error::other("the log is closed")),
+                SpareState::Stop => return Err(io::Error::other("the Raft log is closed")),
                 SpareState::Wanted => {}
             }
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
@@ -151,7 +151,7 @@ impl Spare {
         let wait = self.changed.wait_timeout(state, FULL_RETRY);
         let (state, _) = wait.unwrap_or_else(PoisonError::into_inner);
         match *state {
-            SpareState::Stop => Err(io::Error::other("the log is closed")),
+            SpareState::Stop => Err(io::Error::other("the Raft log is closed")),
             _ => Ok(()),
         }
     }

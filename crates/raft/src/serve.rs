@@ -1,4 +1,4 @@
-//! Answers the requests of other servers.
+//! Handles requests from other servers.
 
 use std::{io, sync::Arc};
 
@@ -12,24 +12,24 @@ use super::{
     node::{Inner, RaftNode},
     types::{NodeId, Snapshot, SnapshotBytes, Types, Vote},
     wire::{
-        AppendAnswer, AppendCall, Kind, SnapshotHead, To, bad, decode_append, read_frame,
+        AppendCall, AppendReply, Kind, SnapshotHead, To, bad, decode_append, read_frame,
         write_frame,
     },
 };
 
-/// Most bytes that are allocated for a snapshot before it arrives.
+/// Maximum bytes allocated for a snapshot before it arrives.
 const SNAPSHOT_BYTES_AHEAD: usize = 16 << 20;
 
 impl<M: StateMachine> RaftNode<M> {
-    /// Answers a peer's requests on a stream that the peer opened, until the peer closes it.
+    /// Serves a peer's requests on a stream that the peer opened, until the peer closes it.
     ///
-    /// The caller must have proven the identity of the peer.
+    /// The caller must have authenticated the peer.
     pub async fn serve(&self, mut stream: impl ByteStream) -> io::Result<()> {
         let inner = &*self.0;
         while let Some((kind, body)) = read_frame(&mut stream).await? {
             let answer = if kind == Kind::Snapshot {
                 let head: SnapshotHead = serde_json::from_slice(&body)?;
-                // The snapshot is read to its end even if it is refused, so that the next bytes on
+                // The snapshot is read to its end even if it is rejected, so that the next bytes on
                 // the stream are the next request.
                 let data = receive(&mut stream, &head).await?;
                 match meant_for(inner, head.to) {
@@ -64,9 +64,9 @@ async fn answer<M: StateMachine>(
             let appended = inner.raft.append_entries(request).await;
             json(appended.map(|response| {
                 if reads_hold {
-                    AppendAnswer::WithHold { response, hold_ms }
+                    AppendReply::WithHold { response, hold_ms }
                 } else {
-                    AppendAnswer::Plain(response)
+                    AppendReply::Plain(response)
                 }
             }))
         }
@@ -89,14 +89,14 @@ async fn answer<M: StateMachine>(
                 serde_json::from_slice(body)?;
             meant_for(inner, to)?;
             if request.to_node_id() == &inner.id && !inner.could_lead() {
-                let why = "this server cannot lead: it lost entries, or its disk is full";
+                let why = "this server cannot become leader: it lost entries, or its disk is full";
                 return Err(io::Error::other(why));
             }
             json(inner.raft.handle_transfer_leader(request).await)
         }
         Kind::ReadIndex => match node.local_read_index().await {
             Ok(Ok(index)) => json(Ok::<_, io::Error>(index)),
-            Ok(Err(_)) => Err(io::Error::other("this server does not lead")),
+            Ok(Err(_)) => Err(io::Error::other("this server is not the leader")),
             Err(error) => Err(io::Error::other(error)),
         },
         Kind::Digests => {
@@ -104,7 +104,7 @@ async fn answer<M: StateMachine>(
             json(Ok::<_, io::Error>(digests))
         }
         Kind::CouldLead => {
-            // Older servers ask without a body, and do not mind a slow disk.
+            // Older servers send no body, and accept a slow disk.
             let quick = serde_json::from_slice::<Option<bool>>(body)?.unwrap_or_default();
             json(Ok::<_, io::Error>(inner.could_lead() && !(quick && inner.log.is_slow())))
         }
@@ -115,18 +115,19 @@ async fn answer<M: StateMachine>(
     }
 }
 
-/// Refuses requests for another server that had this address before. An answer in its name would
-/// ignore its votes, and count this server twice.
+/// Rejects requests for another server that previously had this address. Responding on its behalf
+/// would ignore its votes, and count this server twice.
 fn meant_for<M: StateMachine>(inner: &Inner<M>, to: Option<NodeId>) -> io::Result<()> {
     match to.filter(|to| *to != inner.id) {
-        Some(other) => {
-            Err(io::Error::other(format!("{other:016x} is not here, but {:016x}", inner.id)))
-        }
+        Some(other) => Err(io::Error::other(format!(
+            "the request is for server {other:016x}, but this is server {:016x}",
+            inner.id
+        ))),
         None => Ok(()),
     }
 }
 
-/// The answer of a server that lost entries which it may have acknowledged: it cannot know which
+/// The response of a server that lost entries it may have acknowledged: it cannot know which
 /// servers have these entries, so it does not vote.
 fn no_vote<M: StateMachine>(inner: &Inner<M>) -> VoteResponse<Types> {
     let vote = inner.log.vote().unwrap_or_else(|| Vote::new(0, 0));
@@ -148,22 +149,24 @@ async fn receive(stream: &mut impl ByteStream, head: &SnapshotHead) -> io::Resul
             Some((Kind::SnapshotPart, part)) if data.len() + part.len() <= head.bytes => {
                 data.extend_from_slice(&part);
             }
-            Some((kind, _)) => return Err(bad(format!("{kind:?} inside a snapshot"))),
+            Some((kind, _)) => {
+                return Err(bad(format!("unexpected {kind:?} message during a snapshot transfer")));
+            }
             None => return Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
     Ok(Arc::new(data))
 }
 
-/// Writes the snapshot to disk before it is installed: a full disk then refuses the peer, which
-/// tries again, and does not stop this server.
+/// Writes the snapshot to disk before it is installed: a full disk then fails the peer's request,
+/// which is retried, instead of stopping this server.
 async fn install<M: StateMachine>(
     inner: &Inner<M>,
     head: SnapshotHead,
     data: SnapshotBytes,
 ) -> io::Result<Vec<u8>> {
     if crc32fast::hash(&data) != head.crc {
-        return Err(bad("the snapshot was damaged on its way"));
+        return Err(bad("the snapshot was corrupted in transit"));
     }
     let (snapshots, meta, copy) = (inner.snapshots.clone(), head.meta.clone(), data.clone());
     tokio::task::spawn_blocking(move || snapshots.save(&meta, &copy)).await??;

@@ -1,4 +1,4 @@
-//! The leader logs when a server falls silent and when it answers again, once each.
+//! The leader logs when a server becomes unreachable and when it is reachable again, once each.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,14 +12,14 @@ use super::{
     types::NodeId,
 };
 
-/// The silence after which a server is reported: some heartbeats may be late.
-const SILENT_AFTER: Duration = Duration::from_secs(3);
+/// The time without a response after which a server is reported; allows for some late heartbeats.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
 /// The time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Checks while this node leads, since other nodes do not hear from all servers. Ends with the
-/// node.
+/// Checks while this node is the leader, since followers are not in contact with all servers. Runs
+/// until the node stops.
 pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
     let Some(mut role) = inner.upgrade().map(|inner| inner.role.clone()) else { return };
     let mut silent = BTreeSet::new();
@@ -29,8 +29,8 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
         for member in node.members() {
             let (id, address) = (format!("{:016x}", member.id), member.address);
             match answers.get(&member.id) {
-                Some(true) => tracing::info!(id, address, "a server answers again"),
-                Some(false) => tracing::warn!(id, address, "a server does not answer"),
+                Some(true) => tracing::info!(id, address, "server is reachable again"),
+                Some(false) => tracing::warn!(id, address, "server is unreachable"),
                 None => {}
             }
         }
@@ -39,12 +39,13 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
     }
 }
 
-/// The servers that have fallen silent since the last check (`false`), or answer again (`true`).
+/// The servers that became unreachable (`false`) or reachable again (`true`) since the last check.
 fn changes(
     silent: &mut BTreeSet<NodeId>,
     silence: &BTreeMap<NodeId, Duration>,
 ) -> BTreeMap<NodeId, bool> {
-    let now = silence.iter().filter(|(_, ago)| **ago >= SILENT_AFTER).map(|(id, _)| *id).collect();
+    let now =
+        silence.iter().filter(|(_, ago)| **ago >= UNREACHABLE_AFTER).map(|(id, _)| *id).collect();
     let before = std::mem::replace(silent, now);
     before.symmetric_difference(silent).map(|id| (*id, before.contains(id))).collect()
 }
@@ -53,7 +54,7 @@ fn changes(
 mod tests {
     use super::*;
 
-    /// What must not happen: a log line for each heartbeat without an answer.
+    /// A missed heartbeat must not be logged every time.
     #[test]
     fn peer_reachability_change_is_reported_once() {
         let mut silent = BTreeSet::new();

@@ -1,6 +1,6 @@
-//! The directory of snapshots. Each file is written under another name, and renamed when it is
-//! durable. The two newest are kept, so that one remains if the other is damaged. Their content is
-//! read only when it is needed: a snapshot is as large as the state, and hardly ever sent.
+//! The snapshot directory. Each file is written under a temporary name, and renamed once it is
+//! durable. The two newest are kept, so that one remains if the other is corrupt. Their content is
+//! read only on demand: a snapshot is as large as the state, and is rarely sent.
 
 use std::fs::File;
 use std::io;
@@ -25,19 +25,19 @@ struct SnapshotState {
     dir: PathBuf,
     disk: Arc<dyn Disk>,
     keys: Keys,
-    /// The key that no file is older than, once [`Snapshots::leave_older_keys`] has run.
+    /// The oldest key that any file uses, once [`Snapshots::leave_older_keys`] has run.
     renewed: Mutex<Option<KeyId>>,
     current: Mutex<Option<SnapshotMeta>>,
     /// The snapshot that [`Snapshots::open`] has checked, until the first read takes it.
     opened: Mutex<Option<(SnapshotMeta, SnapshotBytes)>>,
-    /// The snapshot that was read last. Further readers share it as long as somebody holds it.
+    /// The most recently read snapshot. Later readers share it while it is still referenced.
     last_read: Mutex<Option<(SnapshotMeta, Weak<Vec<u8>>)>>,
 }
 
 impl Snapshots {
-    /// Opens the directory and finds the newest undamaged snapshot.
+    /// Opens the directory and finds the newest intact snapshot.
     pub(super) fn open(dir: &Path, disk: Arc<dyn Disk>, keys: Keys) -> Result<Self, Error> {
-        let at = format!("read the snapshots in {}", dir.display());
+        let at = format!("cannot read the snapshots in {}", dir.display());
         private_dir(dir).map_err(Error::io(&at))?;
         let opened = newest(dir, &keys)?;
         let current = Mutex::new(opened.as_ref().map(|(meta, _)| meta.clone()));
@@ -51,7 +51,7 @@ impl Snapshots {
         Ok(Self(Arc::new(SnapshotState { dir, disk, keys, renewed, current, opened, last_read })))
     }
 
-    /// Reads the newest undamaged snapshot. Blocks.
+    /// Reads the newest intact snapshot. Blocks.
     pub(super) fn read(&self) -> io::Result<Option<(SnapshotMeta, SnapshotBytes)>> {
         let shared = || {
             let (meta, data) = lock(&self.0.last_read).clone()?;
@@ -65,7 +65,7 @@ impl Snapshots {
         *lock(&self.0.last_read) =
             newest.as_ref().map(|(meta, data)| (meta.clone(), Arc::downgrade(data)));
         if newest.is_none() && lock(&self.0.current).is_some() {
-            let text = format!("no good snapshot is left in {}", self.0.dir.display());
+            let text = format!("no valid snapshot is left in {}", self.0.dir.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         Ok(newest)
@@ -100,7 +100,7 @@ impl Snapshots {
         let partial = self.0.dir.join("partial");
         let mut fill = |file: &mut File| write(file, meta, data, &self.0.keys);
         if let Err(error) = self.0.disk.write_file(&partial, &mut fill) {
-            // The partial file uses some of the missing space.
+            // The partial file takes up space that is already short.
             if partial.exists() {
                 std::fs::remove_file(&partial)?;
             }
@@ -110,7 +110,7 @@ impl Snapshots {
         sync_dir(&self.0.dir)
     }
 
-    /// Encrypts the snapshots again that are in plain or need an older key. Blocks.
+    /// Re-encrypts the snapshots that are unencrypted or need an older key. Blocks.
     pub(super) fn leave_older_keys(&self) -> io::Result<()> {
         let Some(newest) = self.0.keys.current() else { return Ok(()) };
         // No snapshot is written or deleted meanwhile.
@@ -125,7 +125,7 @@ impl Snapshots {
             match read(&path, &self.0.keys).map_err(io::Error::other)? {
                 Some((meta, data)) => self.put(&path, &meta, &data)?,
                 None => {
-                    tracing::error!(file = %path.display(), "a damaged snapshot stays as it is")
+                    tracing::error!(file = %path.display(), "not re-encrypting a corrupt snapshot")
                 }
             }
         }
@@ -134,15 +134,15 @@ impl Snapshots {
     }
 }
 
-/// The newest undamaged snapshot. When it needs a later release or another key, the result is an
-/// error: an older snapshot lacks entries that are in the log no more.
+/// The newest intact snapshot. If it needs a later release or another key, the result is an error:
+/// an older snapshot is missing entries that are no longer in the log.
 fn newest(dir: &Path, keys: &Keys) -> Result<Option<(SnapshotMeta, SnapshotBytes)>, Error> {
-    let at = || Error::io(format!("read the snapshots in {}", dir.display()));
+    let at = || Error::io(format!("cannot read the snapshots in {}", dir.display()));
     for path in files(dir).map_err(at())? {
         if let Some(found) = read(&path, keys)? {
             return Ok(Some(found));
         }
-        tracing::error!(file = %path.display(), "a snapshot is damaged: trying an older one");
+        tracing::error!(file = %path.display(), "snapshot is corrupt: trying an older one");
     }
     Ok(None)
 }

@@ -1,8 +1,9 @@
 //! The content of a snapshot file: `magic u32 · head length u32 · data length u64 · crc32 of the
 //! head u32 · crc32 of the data u32 · head (JSON) · data`, little endian.
 //!
-//! The data is the state, in encrypted parts (see `keys`) or in plain. The head of an encrypted
-//! file has another form, so that an older release calls the file newer, and not damaged.
+//! The data is the state, in encrypted parts (see `keys`) or unencrypted. The head of an encrypted
+//! file has a different format, so that an older release reports the file as newer rather than
+//! corrupt.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -52,11 +53,12 @@ pub(super) fn write(
         file.write_all(bytes)
     };
     if is_encrypted {
-        // At least one part, which names the key.
+        // Write at least one part, which identifies the key.
         for n in 0..data.len().div_ceil(PART_BYTES).max(1) {
             let part = &data[n * PART_BYTES..data.len().min((n + 1) * PART_BYTES)];
             let message = keys.encrypt(&place(meta, n, data.len()), part);
-            put(&message.ok_or_else(|| io::Error::other("the keys of the log are gone"))?)?;
+            put(&message
+                .ok_or_else(|| io::Error::other("the Raft log encryption keys are missing"))?)?;
         }
     } else {
         put(data)?;
@@ -64,7 +66,8 @@ pub(super) fn write(
     file.write_all_at(&header(&head, len, sum.finalize()), 0)
 }
 
-/// The place of a part: no part fits another snapshot, or another position in this one.
+/// The position that a part is bound to, so that it is not valid in another snapshot or elsewhere
+/// in this one.
 fn place(meta: &SnapshotMeta, part: usize, state_bytes: usize) -> [u64; 4] {
     let (index, term) = meta.last_log_id.map_or((0, 0), |id| (id.index, term_of(&id)));
     [index, term, part as u64, state_bytes as u64]
@@ -81,13 +84,13 @@ fn header(head: &[u8], data_len: u64, data_sum: u32) -> Vec<u8> {
     header
 }
 
-/// Reads a snapshot; `None` if it is damaged. An error means that the file is whole, but that a
-/// newer release is needed, or another key.
+/// Reads a snapshot; `None` if it is corrupt. An error means that the file is intact, but needs a
+/// newer release or another key.
 pub(super) fn read(
     path: &Path,
     keys: &Keys,
 ) -> Result<Option<(SnapshotMeta, SnapshotBytes)>, Error> {
-    let at = || Error::io(format!("read {}", path.display()));
+    let at = || Error::io(format!("cannot read {}", path.display()));
     let Some((head, mut data)) = undamaged(std::fs::read(path).map_err(at())?) else {
         return Ok(None);
     };
@@ -121,7 +124,8 @@ fn decrypt(meta: &SnapshotMeta, data: &mut Vec<u8>, keys: &Keys) -> Result<(), U
     Ok(())
 }
 
-/// The key with which a snapshot is encrypted; `None` for one in plain. Reads only its beginning.
+/// The key that a snapshot is encrypted with; `None` if it is unencrypted. Reads only the start of
+/// the file.
 pub(super) fn key_of(path: &Path) -> io::Result<Option<KeyId>> {
     let mut file = File::open(path)?;
     let mut header = [0; HEADER_BYTES];
@@ -137,7 +141,7 @@ pub(super) fn key_of(path: &Path) -> io::Result<Option<KeyId>> {
     Ok(KeyId::of(&message))
 }
 
-/// The head and the data, if their checksums are right.
+/// The head and the data, if their checksums are valid.
 fn undamaged(mut bytes: Vec<u8>) -> Option<(Vec<u8>, Vec<u8>)> {
     let word = |at: usize| Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
     if word(0)? != MAGIC {

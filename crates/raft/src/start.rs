@@ -37,17 +37,19 @@ use super::{
     values::{Config, PROPOSED_BYTES_MAX, Role},
 };
 
-/// Most time that a starting node waits until an earlier process releases the directory.
+/// How long a starting node waits for an earlier process to release the directory.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
 impl<M: StateMachine> RaftNode<M> {
-    /// Opens the directory, restores the machine, and joins the cluster to which the node belongs.
+    /// Opens the directory, restores the state machine, and joins the cluster that the node belongs
+    /// to.
     ///
     /// A new directory belongs to no cluster: call [`RaftNode::init_single`] on the first server,
     /// and [`RaftNode::add`] on the leader for every other server. The caller passes the streams
     /// that other servers open to [`RaftNode::serve`].
     ///
-    /// Behind a box and never inlined, openraft is compiled once for a machine, not by each caller.
+    /// The future is boxed and never inlined, so that openraft is compiled once per state machine,
+    /// not by each caller.
     #[inline(never)]
     pub fn start(
         config: Config,
@@ -59,7 +61,7 @@ impl<M: StateMachine> RaftNode<M> {
 
     async fn open(config: Config, machine: M, dial: Arc<dyn Dial>) -> Result<Self, Error> {
         let mut raft_config = config.check()?;
-        let at = format!("make {}", config.dir.display());
+        let at = format!("cannot create {}", config.dir.display());
         private_dir(&config.dir).map_err(Error::io(at))?;
         let lock = lock_dir(&config.dir).await?;
         let id = node_id(&config.dir, &*config.disk)?;
@@ -68,7 +70,8 @@ impl<M: StateMachine> RaftNode<M> {
         if keys.is_empty() {
             config.key_file.create(&keys, &*config.disk)?;
         }
-        // The earlier process has released the directory, so it answered no leader after this time.
+        // The earlier process has released the directory, so it acknowledged no leader after this
+        // time.
         let hold = if log.vote().is_some() { VOTE_HOLD_MAX } else { Duration::ZERO };
         let votes_from = Instant::now() + hold;
         raft_config.enable_elect = log.healing().is_none() && hold.is_zero();
@@ -76,10 +79,10 @@ impl<M: StateMachine> RaftNode<M> {
         let (progress, applied) = watch::channel(AppliedIndex::default());
         let refusal = Refusal::default();
         // While it starts, openraft asks for the snapshot twice more.
-        let snapshot = snapshots.read().map_err(Error::io("read the newest snapshot"))?;
+        let snapshot = snapshots.read().map_err(Error::io("cannot read the latest snapshot"))?;
         let driver =
             Driver::new(machine, snapshots.clone(), digests.clone(), progress, refusal.clone())
-                .map_err(Error::io("restore the newest snapshot"))?;
+                .map_err(Error::io("cannot restore the latest snapshot"))?;
         let addresses = Addresses::default();
         let holds = VoteHolds::default();
         let network =
@@ -124,8 +127,8 @@ impl<M: StateMachine> RaftNode<M> {
         Ok(node)
     }
 
-    /// Keeps role and addresses up to date, requests a snapshot when the log has grown by enough
-    /// bytes, and notices when lost entries are complete again.
+    /// Keeps the role and addresses up to date, requests a snapshot when the log has grown by
+    /// enough bytes, and detects when lost entries have been recovered.
     fn watch(&self, role: watch::Sender<Role>, addresses: Addresses) {
         let node = Arc::downgrade(&self.0);
         let mut server = self.0.raft.server_metrics();
@@ -161,7 +164,7 @@ impl<M: StateMachine> RaftNode<M> {
             while let Some(inner) = node.upgrade() {
                 let index = applied.borrow_and_update().index;
                 if let Err(error) = inner.upkeep(index).await {
-                    tracing::error!(%error, "upkeep of the log ended");
+                    tracing::error!(%error, "Raft log maintenance stopped");
                     return;
                 }
                 drop(inner);
@@ -170,7 +173,7 @@ impl<M: StateMachine> RaftNode<M> {
                 }
             }
         });
-        let leaving = supervisor::spawn(lead::make_way(Arc::downgrade(&self.0)));
+        let leaving = supervisor::spawn(lead::yield_leadership(Arc::downgrade(&self.0)));
         let listening = supervisor::spawn(silence::watch(Arc::downgrade(&self.0)));
         let asking = supervisor::spawn(formats::watch(Arc::downgrade(&self.0)));
         let renewing = supervisor::spawn(renewal::watch(Arc::downgrade(&self.0)));
@@ -181,8 +184,11 @@ impl<M: StateMachine> RaftNode<M> {
 impl<M: StateMachine> Inner<M> {
     async fn upkeep(&self, applied: Option<u64>) -> Result<(), Error> {
         if let Some(heal) = self.log.healing().filter(|heal| applied >= Some(*heal)) {
-            self.log.healed().await.map_err(Error::io("note that the log is whole again"))?;
-            tracing::info!(heal, "the lost entries are back: voting again");
+            self.log
+                .healed()
+                .await
+                .map_err(Error::io("cannot record that the lost entries were recovered"))?;
+            tracing::info!(heal, "lost entries recovered: voting again");
             self.stand();
         }
         if self.log.bytes_to_compact(self.config.snapshot_log_bytes) {
@@ -214,7 +220,7 @@ pub(super) fn open_log(
 
 pub(super) async fn lock_dir(dir: &Path) -> Result<File, Error> {
     let path = dir.join("lock");
-    let at = || format!("lock {}", path.display());
+    let at = || format!("cannot lock {}", path.display());
     let mut options = OpenOptions::new();
     let open = options.write(true).create(true).truncate(false).mode(PRIVATE).open(&path);
     let file = open.map_err(Error::io(at()))?;
@@ -231,22 +237,22 @@ pub(super) async fn lock_dir(dir: &Path) -> Result<File, Error> {
     }
 }
 
-/// Reads the node's id, or draws it if the directory is new. A node whose directory was lost gets a
-/// new id: without its old votes and entries it must not act as the old node.
+/// Reads the node's ID, or generates one if the directory is new. A node whose directory was lost
+/// gets a new ID: without its old votes and entries it must not act as the old node.
 fn node_id(dir: &Path, disk: &dyn Disk) -> Result<NodeId, Error> {
     let path = dir.join("id");
-    let at = || format!("read {}", path.display());
+    let at = || format!("cannot access {}", path.display());
     if path.exists() {
         let text = std::fs::read_to_string(&path).map_err(Error::io(at()))?;
         let damaged = || Error::Damaged {
-            what: format!("{} holds no id", path.display()),
+            what: format!("{} does not contain a valid ID", path.display()),
             hint: format!("restore it from a backup. {REJOIN_ADVICE}"),
         };
         return Ok(id_of(&uuid::Uuid::parse_str(text.trim()).map_err(|_| damaged())?));
     }
     if dir.join("log").exists() {
         return Err(Error::Damaged {
-            what: format!("{} is missing beside a log", path.display()),
+            what: format!("{} is missing, but a Raft log exists", path.display()),
             hint: format!("restore it from a backup. {REJOIN_ADVICE}"),
         });
     }

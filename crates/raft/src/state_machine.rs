@@ -27,7 +27,8 @@ use super::{
     values::Digest,
 };
 
-/// Most entries that are applied before a view is published; a proposer waits for its whole group.
+/// Maximum number of entries applied before a view is published; a proposer waits for its whole
+/// batch.
 const GROUP_ENTRIES_MAX: usize = 256;
 
 /// Entries between two recorded digests of the state.
@@ -51,7 +52,7 @@ pub struct AppliedIndex {
 /// The newest digests, the oldest first.
 pub(super) type Digests = Arc<Mutex<VecDeque<Digest>>>;
 
-/// The reason why the machine cannot apply an entry; set at most once.
+/// Why the state machine cannot apply an entry; set at most once.
 pub(super) type Refusal = Arc<OnceLock<String>>;
 
 /// The state machine for openraft.
@@ -66,7 +67,7 @@ pub(super) struct Driver<M> {
 }
 
 impl<M: StateMachine> Driver<M> {
-    /// Restores the machine from the newest snapshot.
+    /// Restores the state machine from the newest snapshot.
     pub(super) fn new(
         machine: M,
         snapshots: Snapshots,
@@ -104,7 +105,11 @@ impl<M: StateMachine> Driver<M> {
             EntryPayload::Normal(command) => {
                 let applied = self.machine.apply(id.index, term_of(&id), &command.0);
                 Answer::of(applied.map_err(|why| {
-                    tracing::error!(index = id.index, why, "the log stops here");
+                    tracing::error!(
+                        index = id.index,
+                        why,
+                        "cannot apply entry: stopping the Raft log"
+                    );
                     io::Error::other(self.refusal.get_or_init(|| why).clone())
                 })?)
             }
@@ -179,8 +184,8 @@ impl<M: StateMachine> RaftStateMachine<Types> for Driver<M> {
         meta: &SnapshotMeta,
         snapshot: SnapshotBytes,
     ) -> io::Result<()> {
-        // Normally the snapshot is on disk already: `serve` writes it before openraft calls this
-        // function, so that a full disk refuses the peer's request and does not stop this server.
+        // Normally the snapshot is already on disk: `serve` writes it before openraft calls this
+        // function, so that a full disk fails the peer's request instead of stopping this server.
         save(&self.snapshots, meta, &snapshot).await?;
         self.restore(meta, &snapshot)
     }
@@ -210,16 +215,19 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let make = make.ok_or_else(|| io::Error::other("a builder builds one snapshot"))?;
         let bytes = tokio::task::spawn_blocking(make).await?;
         if bytes.len() > SNAPSHOT_BYTES_MAX {
-            // An error here would end the log of every server. This server can go on.
+            // An error here would stop the log on every server. This server can keep running.
             let bytes = bytes.len();
-            tracing::error!(bytes, "the state is too large for a new server: delete what you can");
+            tracing::error!(
+                bytes,
+                "the cluster state is too large to send to a new server: delete unneeded objects"
+            );
         }
         let snapshot = Arc::new(bytes);
         loop {
             match save(&self.snapshots, &self.meta, &snapshot).await {
-                // An error here would end the log. The log can wait, since it keeps its entries.
+                // An error here would stop the log. The log can wait, since it keeps its entries.
                 Err(error) if is_full(&error) => {
-                    tracing::error!(%error, "the disk is full: the snapshot waits for space");
+                    tracing::error!(%error, "disk full: the snapshot is waiting for free space");
                     tokio::time::sleep(FULL_RETRY).await;
                 }
                 result => {

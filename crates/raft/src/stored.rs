@@ -1,7 +1,7 @@
-//! The forms in which votes, members and the heads of snapshots are stored. They are types of this
-//! room, so that no update of openraft changes a file.
+//! The on-disk formats of votes, members and snapshot heads. They are this crate's own types, so
+//! that an openraft upgrade cannot change a file format.
 //!
-//! A field is stored in its form by `#[serde(with = "stored")]`.
+//! A field is stored in its on-disk format with `#[serde(with = "stored")]`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::types::{LogId, Members, NodeId, SnapshotMeta, StoredMembers, Vote, term_of};
 
-/// A value of openraft with a form for the disk.
+/// An openraft value with an on-disk format.
 pub(super) trait Storable: Sized {
     type Form: Serialize + DeserializeOwned;
 
@@ -36,7 +36,7 @@ pub(super) fn from_json<T: Storable>(json: &[u8]) -> serde_json::Result<T> {
     T::from_form(serde_json::from_slice(json)?).map_err(serde_json::Error::custom)
 }
 
-/// The version of a form. The first one is not written, and all others are of later releases.
+/// The version of a format. The first one is not written; all others belong to later releases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "u16")]
 pub(super) struct FirstVersion;
@@ -45,7 +45,11 @@ impl TryFrom<u16> for FirstVersion {
     type Error = String;
 
     fn try_from(version: u16) -> Result<Self, String> {
-        let newer = || format!("written by a newer mainstay (version {version}): update this one");
+        let newer = || {
+            format!(
+                "written by a newer version of mainstay (format version {version}): upgrade this server"
+            )
+        };
         (version == 1).then_some(Self).ok_or_else(newer)
     }
 }
@@ -84,7 +88,7 @@ impl Storable for LogId {
 #[derive(Serialize, Deserialize)]
 pub(super) struct VoteForm {
     leader_id: Candidacy,
-    /// Whether a majority has voted so.
+    /// Whether a quorum has granted this vote.
     committed: bool,
 }
 
@@ -143,7 +147,7 @@ pub(super) struct SnapshotForm {
     _version: FirstVersion,
     last_log_id: Option<LogIdForm>,
     last_membership: LastMembersForm,
-    /// Empty; earlier releases ask for the field.
+    /// Empty; earlier releases require the field.
     snapshot_id: String,
 }
 

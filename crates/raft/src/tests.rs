@@ -64,13 +64,13 @@ impl StateMachine for Ledger {
 /// A disk that is full or broken on request.
 #[derive(Default)]
 pub(super) struct FailingDisk {
-    /// New space is refused (ENOSPC), after half of it was written.
+    /// Allocations fail (ENOSPC) after half of the data was written.
     pub(super) full: AtomicBool,
     /// Fsyncs fail (EIO).
     pub(super) broken: AtomicBool,
     /// Writes stop half way with EIO.
     pub(super) short: AtomicBool,
-    /// Fsyncs take so many milliseconds longer.
+    /// Extra milliseconds per fsync.
     pub(super) slow_ms: AtomicU64,
 }
 

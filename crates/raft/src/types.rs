@@ -1,4 +1,4 @@
-//! openraft's types with the choices of this log. They are private to this crate.
+//! openraft's types as configured for this log. They are private to this crate.
 
 use std::{
     any::Any,
@@ -9,7 +9,7 @@ use std::{
 use openraft::{impls::leader_id_std, vote::RaftLeaderId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A server's id in the log, drawn at random when its directory is created and never used again.
+/// A server's Raft ID, generated at random when its directory is created and never reused.
 pub type NodeId = u64;
 
 openraft::declare_raft_types!(
@@ -34,7 +34,7 @@ pub(super) type StoredMembers = openraft::alias::StoredMembershipOf<Types>;
 pub(super) type SnapshotMeta = openraft::alias::SnapshotMetaOf<Types>;
 pub(super) type Snapshot = openraft::alias::SnapshotOf<Types, SnapshotBytes>;
 
-/// The bytes of a snapshot; shared, since one snapshot is sent to several peers at once.
+/// The bytes of a snapshot; shared, since one snapshot is sent to several peers concurrently.
 pub(super) type SnapshotBytes = Arc<Vec<u8>>;
 
 /// The term of a log id.
@@ -42,7 +42,7 @@ pub(super) fn term_of(id: &LogId) -> u64 {
     **id.committed_leader_id()
 }
 
-/// The bytes of one proposal, shared between the log's cache, the peers and the machine.
+/// The bytes of one proposal, shared between the log's cache, the peers and the state machine.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Command(pub(super) Arc<[u8]>);
 
@@ -58,8 +58,8 @@ impl fmt::Display for Command {
     }
 }
 
-/// The machine's answer to the proposer. It is untyped, so that log and network are compiled once
-/// and not for each machine. It never leaves the process.
+/// The state machine's response to the proposer. It is untyped, so that the log and network code
+/// are compiled once rather than per state machine. It never leaves the process.
 #[derive(Default)]
 pub(super) struct Answer(Mutex<Option<Box<dyn Any + Send>>>);
 
@@ -68,7 +68,7 @@ impl Answer {
         Self(Mutex::new(Some(Box::new(value))))
     }
 
-    /// Returns the answer; `None` if it has another type or was lost.
+    /// Returns the response; `None` if it has another type or was lost.
     pub(super) fn take<T: 'static>(self) -> Option<T> {
         let inner = self.0.into_inner().unwrap_or_else(PoisonError::into_inner);
         inner.and_then(|any| any.downcast().ok()).map(|boxed| *boxed)
@@ -81,7 +81,7 @@ impl fmt::Debug for Answer {
     }
 }
 
-// openraft's `serde` feature requires every answer to be serializable; this answer is never sent.
+// openraft's `serde` feature requires every response to be serializable; this one is never sent.
 impl Serialize for Answer {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_unit()

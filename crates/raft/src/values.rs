@@ -14,7 +14,7 @@ use super::{
     types::NodeId,
 };
 
-/// Most bytes of proposals under way at once; further proposals wait. This limits the memory that
+/// Maximum bytes of in-flight proposals; further proposals wait. This limits the memory that
 /// proposals use when the disk is slow.
 pub(super) const PROPOSED_BYTES_MAX: u32 = 64 << 20;
 
@@ -26,8 +26,8 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 pub struct Config {
     /// The directory of this node; no other node may use it.
     pub dir: PathBuf,
-    /// The file with the keys that encrypt the log and the snapshots. Default: the file `key` in
-    /// the directory, which a new log makes.
+    /// The file with the keys that encrypt the log and the snapshots. Defaults to the file `key` in
+    /// the directory, which a new log creates.
     pub key_file: KeyFile,
     /// The address at which other servers reach this node, `host:port`.
     pub address: String,
@@ -50,8 +50,8 @@ pub struct Config {
     pub keep_entries: u64,
     /// The size of one log segment; the reserve has the same size. Default 8 MiB.
     pub segment_bytes: u64,
-    /// Whether to continue without the lost entries when the log is damaged: the last resort when
-    /// no other server has these entries. Acknowledged entries may be lost. Default false.
+    /// Whether to continue without the lost entries if the log is corrupt: the last resort when no
+    /// other server has them. Acknowledged entries may be lost. Default false.
     pub accept_loss: bool,
     /// The disk; tests use one that fails.
     pub disk: Arc<dyn Disk>,
@@ -100,7 +100,7 @@ impl Config {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
             max_in_snapshot_log_to_keep: self.keep_entries,
             enable_pre_vote: Some(true),
-            // A server whose log was damaged returns with a shorter log than the leader saw; it
+            // A server whose log was corrupt returns with a shorter log than the leader saw; it
             // does not vote until its log is complete again (`Log::healing`).
             allow_log_reversion: Some(true),
             // A leader that restarts may have sent entries that are not on its disk: if it
@@ -119,7 +119,7 @@ pub struct Role {
     pub leader: Option<Member>,
     /// The term in which this leader was elected.
     pub term: u64,
-    /// Whether this node leads.
+    /// Whether this node is the leader.
     pub is_leader: bool,
 }
 
@@ -128,7 +128,7 @@ pub struct Role {
 pub struct Peer {
     /// The last entry that is known to be on the peer's disk.
     pub matched: Option<u64>,
-    /// The number of entries that the peer still lacks.
+    /// The number of entries that the peer is still missing.
     pub lag_entries: u64,
 }
 
@@ -141,22 +141,22 @@ pub struct Metrics {
     pub term: u64,
     /// The last entry in the log of this node.
     pub last_log_index: Option<u64>,
-    /// The last entry that a majority has.
+    /// The last entry that a quorum has.
     pub committed_index: Option<u64>,
-    /// The last entry applied to the machine.
+    /// The last entry applied to the state machine.
     pub applied_index: Option<u64>,
     /// The last entry that the newest snapshot of this node covers.
     pub snapshot_index: Option<u64>,
     /// The last entry that was deleted from the log of this node.
     pub purged_index: Option<u64>,
-    /// The other servers; empty when this node does not lead.
+    /// The other servers; empty if this node is not the leader.
     pub peers: BTreeMap<NodeId, Peer>,
     /// The durations of fsyncs.
     pub fsync: FsyncTimes,
-    /// Whether the disk is full: another server should lead. Without another server, proposals are
-    /// refused once the reserve is used up.
+    /// Whether the disk is full, so that another server should become leader. Without another
+    /// server, proposals are rejected once the reserve is used up.
     pub storage_full: bool,
-    /// Whether the disk is so slow that another server should lead.
+    /// Whether the disk is so slow that another server should become leader.
     pub disk_slow: bool,
     /// While set, entries up to this index are being fetched again, and this node does not vote.
     pub healing_index: Option<u64>,
@@ -165,50 +165,53 @@ pub struct Metrics {
 /// The reason why a proposal may not have been applied.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// Another server leads: the caller should propose the entry there. Nothing was written.
-    #[error("this server does not lead; the leader is {}", name_of(.leader))]
+    /// Another server is the leader: the caller should propose the entry there. Nothing was
+    /// written.
+    #[error("this server is not the leader; the leader is {}", name_of(.leader))]
     NotLeader {
         /// The leader, if known.
         leader: Option<Member>,
     },
-    /// Too many proposals are under way, and did not finish in time; nothing was written.
-    #[error("the leader is busy: {} MiB of proposals wait for its disk", PROPOSED_BYTES_MAX >> 20)]
+    /// Too many proposals are in flight, and did not finish in time; nothing was written.
+    #[error("the leader is busy: {} MiB of proposals are waiting for its disk", PROPOSED_BYTES_MAX >> 20)]
     Busy,
     /// The disk is full; nothing was written. Proposals work again when space is freed.
-    #[error("the disk of the leader is full: free space in its data directory")]
+    #[error("the leader's disk is full: free up space in its data directory")]
     StorageFull,
     /// The entry is too large, and the caller should split it; nothing was written.
-    #[error("an entry of {bytes} bytes is larger than {ENTRY_BYTES_MAX}")]
+    #[error("an entry of {bytes} bytes exceeds the limit of {ENTRY_BYTES_MAX}")]
     TooLarge {
         /// The size in bytes.
         bytes: usize,
     },
-    /// The state has no room for what the entry would add; nothing was written. The proposer says
-    /// so itself before it asks the log.
+    /// The state has no capacity for what the entry would add; nothing was written. The proposer
+    /// returns this itself before it calls the log.
     #[error("{0}")]
     NoRoom(String),
     /// The log can never accept the entry; nothing was written.
-    #[error("the log does not take it: {0}")]
+    #[error("the Raft log rejected the entry: {0}")]
     Refused(String),
     /// The entry may or may not be committed later; propose it again with the same request id.
-    #[error("not known to be committed; it may be: repeat it with the same request id")]
+    #[error("the entry may or may not have been committed: retry with the same request ID")]
     Uncertain,
     /// This node has stopped; other servers may still commit its last proposals.
-    #[error("the log has stopped: {0}")]
+    #[error("the Raft log has stopped: {0}")]
     Stopped(String),
 }
 
 /// The reason why a read may miss entries that were acknowledged before it.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// No leader confirmed by a majority was found in time.
-    #[error("no leader with a majority behind it in time: is a majority of servers up?")]
+    /// No leader confirmed by a quorum was found in time.
+    #[error(
+        "timed out waiting for a leader with a quorum: check that a majority of the servers is up"
+    )]
     NoLeader,
-    /// The leader answered, but this node did not catch up in time.
+    /// The leader responded, but this node did not catch up in time.
     #[error("this server is behind the leader and did not catch up in time")]
     Behind,
     /// This node has stopped.
-    #[error("the log has stopped: {0}")]
+    #[error("the Raft log has stopped: {0}")]
     Stopped(String),
 }
 
@@ -223,7 +226,7 @@ pub struct Digest {
 
 /// A difference between the states of two servers after the same entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("state differs from {}'s at {} after entry {}", .peer.id, .peer.address, .ours.index)]
+#[error("state differs from that of server {} at {} after entry {}", .peer.id, .peer.address, .ours.index)]
 pub struct Divergence {
     /// The other server.
     pub peer: Member,

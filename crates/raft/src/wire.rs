@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::types::{Command, Entry, LogId, NodeId, Types, Vote, term_of};
 
-/// Most bytes of one frame. The entries of a message are limited to 1 MiB or one entry, the part of
-/// a snapshot to 1 MiB, and the rest takes a few kilobytes.
+/// Maximum size of one frame in bytes. The entries of a message are limited to 1 MiB or one entry,
+/// a snapshot part to 1 MiB, and the rest takes a few kilobytes.
 pub(super) const FRAME_BYTES_MAX: usize = 4 << 20;
 
 /// The kind of a frame.
@@ -49,14 +49,15 @@ impl Kind {
             CouldLead,
             Format,
         ];
-        let unknown = || bad(format!("unknown message {byte}: is the peer a newer version?"));
+        let unknown =
+            || bad(format!("unknown message type {byte}: the peer may be running a newer version"));
         all.get(usize::from(byte)).copied().ok_or_else(unknown)
     }
 }
 
 pub(super) type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
 
-/// A request for one particular server, since another server may answer at its address.
+/// A request for one specific server, since another server may be listening at its address.
 #[derive(Serialize, Deserialize)]
 pub(super) struct To<T> {
     /// The id of the server; requests of older versions have none.
@@ -76,7 +77,7 @@ struct AppendHead {
     commit: Option<LogId>,
     /// Term, index, kind and length of each entry.
     entries: Vec<(u64, u64, u8, usize)>,
-    /// Whether the leader reads [`AppendAnswer::WithHold`]; older versions do not.
+    /// Whether the leader reads [`AppendReply::WithHold`]; older versions do not.
     #[serde(default)]
     reads_hold: bool,
 }
@@ -86,15 +87,15 @@ pub(super) struct AppendCall {
     /// The id of the server, as in [`To`].
     pub(super) to: Option<NodeId>,
     pub(super) request: AppendRequest,
-    /// Whether the leader reads [`AppendAnswer::WithHold`].
+    /// Whether the leader reads [`AppendReply::WithHold`].
     pub(super) reads_hold: bool,
 }
 
-/// A follower's answer to a request to append entries.
+/// A follower's response to a request to append entries.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
-pub(super) enum AppendAnswer {
-    /// With the milliseconds for which the follower refuses votes from now on.
+pub(super) enum AppendReply {
+    /// Includes how many milliseconds the follower rejects vote requests from now on.
     WithHold { response: AppendEntriesResponse<Types>, hold_ms: u64 },
     /// From or for a server of an older version.
     Plain(AppendEntriesResponse<Types>),
@@ -181,7 +182,7 @@ pub(super) fn encode_append(to: NodeId, request: AppendRequest) -> io::Result<Ve
 }
 
 pub(super) fn decode_append(body: &[u8]) -> io::Result<AppendCall> {
-    let short = || bad("a message ends too early");
+    let short = || bad("truncated message");
     let (len, rest) = body.split_first_chunk::<4>().ok_or_else(short)?;
     let len = usize::try_from(u32::from_le_bytes(*len)).map_err(|_| short())?;
     let (json, mut rest) = rest.split_at_checked(len).ok_or_else(short)?;
@@ -194,7 +195,7 @@ pub(super) fn decode_append(body: &[u8]) -> io::Result<AppendCall> {
             0 => EntryPayload::Blank,
             1 => EntryPayload::Normal(Command(bytes.into())),
             2 => EntryPayload::Membership(serde_json::from_slice(bytes)?),
-            _ => return Err(bad(format!("unknown entry {kind}"))),
+            _ => return Err(bad(format!("unknown entry type {kind}"))),
         };
         entries.push(Entry { log_id: LogId::new_term_index(term, index), payload });
     }
@@ -216,14 +217,14 @@ mod tests {
         };
         for response in responses() {
             let old = serde_json::to_string(&response).unwrap();
-            let read: AppendAnswer = serde_json::from_str(&old).unwrap();
-            assert!(matches!(read, AppendAnswer::Plain(_)), "{old}");
+            let read: AppendReply = serde_json::from_str(&old).unwrap();
+            assert!(matches!(read, AppendReply::Plain(_)), "{old}");
             assert_eq!(serde_json::to_string(&read).unwrap(), old);
         }
         for response in responses() {
-            let new = serde_json::to_string(&AppendAnswer::WithHold { response, hold_ms: 600 });
+            let new = serde_json::to_string(&AppendReply::WithHold { response, hold_ms: 600 });
             let read = serde_json::from_str(&new.unwrap()).unwrap();
-            assert!(matches!(read, AppendAnswer::WithHold { hold_ms: 600, .. }), "{read:?}");
+            assert!(matches!(read, AppendReply::WithHold { hold_ms: 600, .. }), "{read:?}");
         }
     }
 }

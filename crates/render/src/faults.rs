@@ -7,57 +7,54 @@ use super::IGNORE_FILE;
 
 /// Messages of the parser, each with its meaning and a way to fix the file.
 const MEANINGS: [(&str, &str); 10] = [
-    ("tab", "a tab indents this line: YAML takes spaces only"),
+    ("tab", "this line is indented with a tab: YAML only allows spaces"),
     (
         "mapping values are not allowed",
-        "there is a second `: ` in this value: put the text in quotes, or begin a new line",
+        "this value contains a second `: `: quote the value, or start a new line",
     ),
-    ("unclosed quote", "the quote that begins here has no end: close it"),
-    (
-        "unclosed bracket",
-        "the bracket that begins here has no end: close it, or put the text in quotes",
-    ),
-    ("misplaced bracket", "this bracket closes nothing: take it out, or put the text in quotes"),
+    ("unclosed quote", "unterminated quoted string: add the closing quote"),
+    ("unclosed bracket", "unclosed bracket: close it, or quote the value"),
+    ("misplaced bracket", "unmatched closing bracket: remove it, or quote the value"),
     (
         "simple key expected",
-        "a key needs a `:` behind it: write `key: value`, or indent the line to the text above",
+        "missing `:` after a key: write `key: value`, or indent the line to continue the text above",
     ),
     (
         "string scalar",
-        "a map or a list stands where a key belongs: put what stands between the braces in quotes",
+        "found a map or a list where a key is expected: quote the text between the braces",
     ),
-    ("unknown anchor", "no anchor of this name stands above it in the document: write the value"),
     (
-        "merge value must be",
-        "`<<` takes a map or a list of maps: name an anchor that stands at one",
+        "unknown anchor",
+        "unknown anchor: it is not defined earlier in the document; write out the value",
     ),
-    ("unsupported tag", "this tag is not read: write the value without it"),
+    ("merge value must be", "`<<` requires a map or a list of maps: refer to an anchor of a map"),
+    ("unsupported tag", "unsupported tag: remove the tag from the value"),
 ];
 
-/// The mistake in a text that is not YAML.
+/// The error in a text that is not YAML.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// The line, from 1; 0 when the mistake belongs to no line.
+    /// The line, from 1; 0 when the error belongs to no line.
     pub line: u32,
-    /// The mistake, and how to fix it.
+    /// The error, and how to fix it.
     pub message: String,
 }
 
 /// The part of the message for a key that a map has more than once.
-const TWICE: &str = "stands here twice";
+const TWICE: &str = "is duplicated";
 
 impl Fault {
-    /// Whether the only mistake is a key that a map has more than once.
+    /// Whether the only error is a key that a map has more than once.
     pub(super) fn is_twice(&self) -> bool {
         self.message.contains(TWICE)
     }
 }
 
-/// The mistake in a text, and its position.
+/// The error in a text, and its position.
 pub(super) fn fault(text: &str, error: &Error) -> Fault {
     let number = error.location().map_or(0, |at| u32::try_from(at.line()).unwrap_or(u32::MAX));
     let line = |number: u32| text.lines().nth(usize::try_from(number.checked_sub(1)?).ok()?);
-    // The parser may report a mistake only on the next line.
+    // The parser may report an error only on the next line.
     for number in [number, number.saturating_sub(1)] {
         if let Some(message) = line(number).and_then(odd_space) {
             return Fault { line: number, message };
@@ -65,15 +62,15 @@ pub(super) fn fault(text: &str, error: &Error) -> Fault {
     }
     if line(number).is_some_and(|line| line.contains("{{")) {
         let message = format!(
-            "`{{{{` begins a part of a template, and none is filled in here: commit what it \
-             renders, name the template in {IGNORE_FILE}, or put the text in quotes"
+            "`{{{{` starts a template expression, but templates are not rendered: commit the rendered output, \
+             list the template in {IGNORE_FILE}, or quote the value"
         );
         return Fault { line: number, message };
     }
-    Fault { line: number, message: meaning(error) }
+    Fault { line: number, message: explain_error(error) }
 }
 
-fn meaning(error: &Error) -> String {
+fn explain_error(error: &Error) -> String {
     if let Error::DuplicateMappingKey { key: Some(key), .. } = error.without_snippet() {
         return format!("the key {key:?} {TWICE}: remove one");
     }
@@ -84,13 +81,12 @@ fn meaning(error: &Error) -> String {
     let words = words.split(", set ").next().unwrap_or_default();
     let words = words.lines().next().unwrap_or_default().trim_start_matches("error: ");
     match MEANINGS.iter().find(|(part, _)| words.contains(part)) {
-        Some((_, meaning)) => (*meaning).to_owned(),
+        Some((_, explain_error)) => (*explain_error).to_owned(),
         None if words.contains("budget") || words.contains("limit") => {
-            format!("the file is larger or deeper than what is read ({words}): split it")
+            format!("the file is too large or too deeply nested ({words}): split it")
         }
         None => format!(
-            "this YAML cannot be read ({words}): look at the indentation, quotes and \
-             colons here and in the line above"
+            "invalid YAML ({words}): check the indentation, quotes and colons on this line and the line above"
         ),
     }
 }

@@ -18,9 +18,10 @@ use super::{
     sealed_secret, suggest, yaml,
 };
 
-/// Most problems that are reported for one file; the last one says that there are more.
+/// Maximum number of problems that are reported for one file; the last one says that there are
+/// more.
 const PROBLEMS_MAX: usize = 100;
-/// The file that marks a folder as a Helm chart.
+/// The file that marks a directory as a Helm chart.
 pub(super) const CHART: &str = "Chart.yaml";
 /// The namespace of an object without one.
 const DEFAULT_NAMESPACE: &str = "default";
@@ -61,7 +62,7 @@ pub struct FileResult {
     pub path: String,
     /// Whether the file is a kustomization, whose objects are built from other files.
     pub built: bool,
-    /// Whether the file, or one of its documents, belongs to another program and is not read.
+    /// Whether the file, or one of its documents, belongs to another tool and is not read.
     pub foreign: bool,
     /// The objects that could be read, in the order of the file.
     pub objects: Vec<FileObject>,
@@ -81,14 +82,14 @@ pub struct Unknown {
     value: Value,
     /// See [`FileObject::file`].
     file: Option<SmolStr>,
-    /// See [`Spot`].
+    /// See [`ObjectPosition`].
     line: u32,
     prefix: String,
     positions: Arc<yaml::Positions>,
 }
 
 /// The position of an object in a file: the document and, inside a list, the path of the item.
-pub(super) struct Spot<'a> {
+pub(super) struct ObjectPosition<'a> {
     pub(super) document: usize,
     pub(super) prefix: String,
     /// The line of the document, used when no exact line is known.
@@ -134,7 +135,7 @@ pub(super) fn finish(result: &mut FileResult, more: usize) {
     }
 }
 
-impl Spot<'_> {
+impl ObjectPosition<'_> {
     fn line_of(&self, field: &str) -> u32 {
         // Kubernetes uses this name for the schema when a definition has only one version.
         let schema = field.strip_prefix("spec.validation.");
@@ -154,7 +155,7 @@ impl Spot<'_> {
     }
 }
 
-/// Renders one file. The file may contain any bytes: mistakes are reported in the result.
+/// Renders one file. The file may contain any bytes: errors are reported in the result.
 ///
 /// Costs about as much as parsing the YAML; a file with problems is parsed twice.
 pub fn render_file(path: &str, bytes: &[u8]) -> FileResult {
@@ -177,7 +178,7 @@ pub fn render_file(path: &str, bytes: &[u8]) -> FileResult {
         Ok((mut documents, twice)) => match sealed::take(path, bytes, &mut documents) {
             Ok(sealed) => {
                 let warning = |twice: Fault| {
-                    problem(twice.line, format!("{}; the last one counts", twice.message))
+                    problem(twice.line, format!("{}; the last one takes precedence", twice.message))
                 };
                 result.warnings.extend(twice.map(warning));
                 result.sealed.extend(sealed.map(Arc::new));
@@ -199,8 +200,8 @@ pub fn render_file(path: &str, bytes: &[u8]) -> FileResult {
 fn unreadable(path: &str, bytes: &[u8]) -> Option<String> {
     if path.rsplit('/').next() == Some(CHART) {
         return Some(format!(
-            "no Helm chart is rendered here: commit what `helm template` prints, follow another \
-             folder, or name this file in {}",
+            "Helm charts are not rendered: commit the output of `helm template`, sync another directory, or list \
+             this file in {}",
             super::IGNORE_FILE
         ));
     }
@@ -210,8 +211,8 @@ fn unreadable(path: &str, bytes: &[u8]) -> Option<String> {
 
 fn read_objects(documents: Vec<yaml::Document>, reader: &Reader<'_>, result: &mut FileResult) {
     for (document, yaml::Document { line, value }) in documents.into_iter().enumerate() {
-        let spot = Spot { document, prefix: String::new(), line, reader };
-        read_object(&spot, value, result);
+        let object_position = ObjectPosition { document, prefix: String::new(), line, reader };
+        read_object(&object_position, value, result);
     }
 }
 
@@ -232,8 +233,8 @@ pub(super) fn validate_custom(file: &FileResult, kinds: &Kinds) -> Option<FileRe
             positions: OnceCell::from(vec![positions]),
             more: Cell::new(0),
         };
-        let spot = Spot { document: 0, prefix, line, reader: &reader };
-        take_object(&spot, kinds, value, &mut result);
+        let object_position = ObjectPosition { document: 0, prefix, line, reader: &reader };
+        take_object(&object_position, kinds, value, &mut result);
         more += reader.more();
     }
     finish(&mut result, more);
@@ -241,30 +242,37 @@ pub(super) fn validate_custom(file: &FileResult, kinds: &Kinds) -> Option<FileRe
 }
 
 /// Adds a problem, or only counts it when the list is full: a message costs more than the check.
-fn push(spot: &Spot<'_>, list: &mut Vec<Problem>, problem: impl FnOnce() -> Problem) {
+fn push(
+    object_position: &ObjectPosition<'_>,
+    list: &mut Vec<Problem>,
+    problem: impl FnOnce() -> Problem,
+) {
     if list.len() < PROBLEMS_MAX {
         list.push(problem());
     } else {
-        spot.reader.more.set(spot.reader.more.get() + 1);
+        object_position.reader.more.set(object_position.reader.more.get() + 1);
     }
 }
 
-pub(super) fn read_object(spot: &Spot<'_>, mut value: Value, result: &mut FileResult) {
+pub(super) fn read_object(
+    object_position: &ObjectPosition<'_>,
+    mut value: Value,
+    result: &mut FileResult,
+) {
     let text = |field: &str| value.get(field).and_then(Value::as_str).unwrap_or_default();
     let (api_version, kind) = (text("apiVersion").to_owned(), text("kind").to_owned());
     if !value.is_object() || (api_version.is_empty() && kind.is_empty()) {
         let message = format!(
-            "apiVersion and kind are required: add them, or name the file in {} if it is not a \
-             Kubernetes object",
+            "apiVersion and kind are required: add them, or list the file in {} if it is not a Kubernetes object",
             super::IGNORE_FILE
         );
-        push(spot, &mut result.problems, || spot.problem("", message));
+        push(object_position, &mut result.problems, || object_position.problem("", message));
         return;
     }
     for (right, value_read) in [("apiVersion", &api_version), ("kind", &kind)] {
         if let Some(slip) = foreign::slip(&value, right).filter(|_| value_read.is_empty()) {
             let message = format!("unknown field {slip:?}: did you mean {right:?}?");
-            push(spot, &mut result.problems, || spot.problem(slip, message));
+            push(object_position, &mut result.problems, || object_position.problem(slip, message));
             return;
         }
     }
@@ -274,24 +282,33 @@ pub(super) fn read_object(spot: &Spot<'_>, mut value: Value, result: &mut FileRe
             Value::Null => Vec::new(),
             _ => {
                 let text = "expected list".to_owned();
-                push(spot, &mut result.problems, || spot.problem("items", text));
+                push(object_position, &mut result.problems, || {
+                    object_position.problem("items", text)
+                });
                 return;
             }
         };
         for (i, item) in items.into_iter().enumerate() {
-            let prefix = match spot.prefix.as_str() {
+            let prefix = match object_position.prefix.as_str() {
                 "" => format!("items[{i}]"),
                 outer => format!("{outer}.items[{i}]"),
             };
-            let line = spot.line_of(&format!("items[{i}]"));
-            let inner = Spot { document: spot.document, prefix, line, reader: spot.reader };
+            let line = object_position.line_of(&format!("items[{i}]"));
+            let inner = ObjectPosition {
+                document: object_position.document,
+                prefix,
+                line,
+                reader: object_position.reader,
+            };
             read_object(&inner, item, result);
         }
         return;
     }
     let api_version = match kinds::modernize(&mut value) {
         Some(warning) => {
-            push(spot, &mut result.warnings, || spot.problem(&warning.field, warning.detail));
+            push(object_position, &mut result.warnings, || {
+                object_position.problem(&warning.field, warning.detail)
+            });
             value["apiVersion"].as_str().unwrap_or_default().to_owned()
         }
         None => api_version,
@@ -299,17 +316,26 @@ pub(super) fn read_object(spot: &Spot<'_>, mut value: Value, result: &mut FileRe
     let is_known = kinds::lookup(&GroupKind::from_api_version(&api_version, &kind)).is_some();
     if !is_known && (may_be_custom(&api_version) || foreign::is_of_tool(&api_version)) {
         // A parsed file has positions for each of its documents.
-        let positions = spot.reader.positions_of(spot.document).cloned().unwrap_or_default();
-        let (line, prefix) = (spot.line, spot.prefix.clone());
-        let file = other_file(spot, result);
+        let positions = object_position
+            .reader
+            .positions_of(object_position.document)
+            .cloned()
+            .unwrap_or_default();
+        let (line, prefix) = (object_position.line, object_position.prefix.clone());
+        let file = other_file(object_position, result);
         result.custom.push(Unknown { value, file, line, prefix, positions });
         return;
     }
-    take_object(spot, &Kinds::default(), value, result);
+    take_object(object_position, &Kinds::default(), value, result);
 }
 
 /// Validates one object by its kind, if the kind is known.
-fn take_object(spot: &Spot<'_>, kinds: &Kinds, mut value: Value, result: &mut FileResult) {
+fn take_object(
+    object_position: &ObjectPosition<'_>,
+    kinds: &Kinds,
+    mut value: Value,
+    result: &mut FileResult,
+) {
     let text = |field: &str| value.get(field).and_then(Value::as_str).unwrap_or_default();
     let (api_version, kind) = (text("apiVersion").to_owned(), text("kind").to_owned());
     let info = kinds.lookup(&GroupKind::from_api_version(&api_version, &kind));
@@ -319,56 +345,60 @@ fn take_object(spot: &Spot<'_>, kinds: &Kinds, mut value: Value, result: &mut Fi
     }
     if info.is_none() && sealed_secret::is_one(&api_version, &kind) {
         match sealed_secret::secret_of(&value) {
-            Ok(secret) => take_object(spot, kinds, secret, result),
+            Ok(secret) => take_object(object_position, kinds, secret, result),
             Err((field, message)) => {
-                push(spot, &mut result.problems, || spot.problem(&field, message));
+                push(object_position, &mut result.problems, || {
+                    object_position.problem(&field, message)
+                });
             }
         }
         return;
     }
     if info.is_none() && may_be_custom(&api_version) {
         let message = format!(
-            "Unsupported value: {kind:?}: no CustomResourceDefinition adds this kind to \
-             {api_version}: add it to the repository"
+            "Unsupported value: {kind:?}: no CustomResourceDefinition defines this kind in {api_version}: add one \
+             to the repository"
         );
-        push(spot, &mut result.problems, || spot.problem("kind", message));
+        push(object_position, &mut result.problems, || object_position.problem("kind", message));
         return;
     }
     if let Some(info) = info {
         if info.group == "apiregistration.k8s.io" && value["spec"]["service"].is_null() {
-            let message = "Required value: the cluster registers its own groups and those of \
-                           CustomResourceDefinitions: name a Service, or remove this APIService";
-            push(spot, &mut result.problems, || spot.problem("spec.service", message.to_owned()));
+            let message = "Required value: built-in and CustomResourceDefinition API groups are registered automatically: \
+                 specify a Service, or remove this APIService";
+            push(object_position, &mut result.problems, || {
+                object_position.problem("spec.service", message.to_owned())
+            });
             return;
         }
         if info.runtime {
             let message = format!(
-                "Forbidden: {kind} objects are made by the cluster itself: remove this one from \
-                 the repository"
+                "Forbidden: {kind} objects are created by the cluster: remove this one from the repository"
             );
-            push(spot, &mut result.problems, || spot.problem("kind", message));
+            push(object_position, &mut result.problems, || {
+                object_position.problem("kind", message)
+            });
             return;
         }
         if info.inert {
             let (field, message) = kinds::unsupported(&api_version, &kind);
-            push(spot, &mut result.problems, || spot.problem(field, message));
+            push(object_position, &mut result.problems, || object_position.problem(field, message));
             return;
         }
         prepare(info, &mut value);
         let is_text = |field: &str| value["metadata"].get(field).is_some_and(Value::is_string);
         if is_text("generateName") && !is_text("name") {
-            let message = "Forbidden: a generated name would make a new object with each commit: \
-                           write metadata.name";
-            push(spot, &mut result.problems, || {
-                spot.problem("metadata.generateName", message.to_owned())
+            let message = "Forbidden: a generated name would create a new object on every commit: set metadata.name";
+            push(object_position, &mut result.problems, || {
+                object_position.problem("metadata.generateName", message.to_owned())
             });
             return;
         }
     }
-    admit(spot, kinds, info.map(|info| &**info), value, result);
+    admit(object_position, kinds, info.map(|info| &**info), value, result);
 }
 
-/// Refuses objects with a seal that does not come from a sealed file, and objects that were moved
+/// Rejects objects with a seal that does not come from a sealed file, and objects that were moved
 /// out of the namespace of their seal: otherwise a reader could see values that are sealed for
 /// other readers.
 pub(super) fn check_seals(result: &mut FileResult) {
@@ -380,11 +410,14 @@ pub(super) fn check_seals(result: &mut FileResult) {
         let namespace = found.object.key().namespace.as_str();
         let message = match seals.get(text) {
             None => {
-                format!("Forbidden: {} is written out of sealed files alone: remove it", Seal::NAME)
+                format!(
+                    "Forbidden: {} is set automatically for sealed files only: remove it",
+                    Seal::NAME
+                )
             }
             Some(Some(bound)) if bound != namespace => format!(
-                "Forbidden: this is sealed for namespace {bound}, and may not be moved to \
-                 {namespace}: seal it again with that namespace, or with none"
+                "Forbidden: this object is sealed for namespace {bound} and cannot be moved to {namespace}: seal \
+                 it again with that namespace, or without a namespace"
             ),
             Some(_) => continue,
         };
@@ -436,7 +469,7 @@ fn prepare(info: &KindInfo, value: &mut Value) {
 }
 
 fn admit(
-    spot: &Spot<'_>,
+    object_position: &ObjectPosition<'_>,
     kinds: &Kinds,
     info: Option<&KindInfo>,
     value: Value,
@@ -449,34 +482,42 @@ fn admit(
     match kinds.admit(value, Strictness::Strict) {
         Ok(admitted) => {
             for warning in &admitted.warnings {
-                push(spot, &mut result.warnings, || to_problem(spot, info, warning));
+                push(object_position, &mut result.warnings, || {
+                    to_problem(object_position, info, warning)
+                });
             }
             for fault in kinds::order_faults(&admitted.object) {
-                push(spot, &mut result.problems, || {
+                push(object_position, &mut result.problems, || {
                     let message = format!("{}: {}", fault.annotation, fault.message);
-                    spot.problem("metadata.annotations", message)
+                    object_position.problem("metadata.annotations", message)
                 });
             }
             let digest = digest(admitted.object.bytes());
             let manifest_hash = written.unwrap_or_else(|| manifest_hash(&admitted.object.value()));
-            let line = spot.line;
-            let (object, file) = (admitted.object.lean(), other_file(spot, result));
+            let line = object_position.line;
+            let (object, file) = (admitted.object.lean(), other_file(object_position, result));
             result.objects.push(FileObject { object, file, line, digest, manifest_hash, open });
         }
         Err(errors) => {
             for error in &errors {
-                push(spot, &mut result.problems, || to_problem(spot, info, error));
+                push(object_position, &mut result.problems, || {
+                    to_problem(object_position, info, error)
+                });
             }
         }
     }
 }
 
 /// See [`FileObject::file`].
-fn other_file(spot: &Spot<'_>, result: &FileResult) -> Option<SmolStr> {
-    Some(spot.reader.path).filter(|path| *path != result.path).map(SmolStr::from)
+fn other_file(object_position: &ObjectPosition<'_>, result: &FileResult) -> Option<SmolStr> {
+    Some(object_position.reader.path).filter(|path| *path != result.path).map(SmolStr::from)
 }
 
-fn to_problem(spot: &Spot<'_>, info: Option<&KindInfo>, error: &FieldError) -> Problem {
+fn to_problem(
+    object_position: &ObjectPosition<'_>,
+    info: Option<&KindInfo>,
+    error: &FieldError,
+) -> Problem {
     let mut message = error.detail.clone();
     if error.reason == Reason::Unknown {
         let (parent, name) = error.field.rsplit_once('.').unwrap_or(("", &error.field));
@@ -486,5 +527,5 @@ fn to_problem(spot: &Spot<'_>, info: Option<&KindInfo>, error: &FieldError) -> P
             None => format!("unknown field {name:?}: remove it"),
         };
     }
-    spot.problem(&error.field, message)
+    object_position.problem(&error.field, message)
 }

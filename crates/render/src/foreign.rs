@@ -1,8 +1,8 @@
-//! Recognizes files of other programs that are beside manifests; such files are ignored.
+//! Recognizes non-Kubernetes files next to manifests; such files are ignored.
 //!
-//! There is no complete list of such programs, so mainstay looks for signs of a manifest:
-//! `apiVersion` or `kind` at the top of a document, or an object's name in its metadata, also with
-//! typing mistakes. A file without any of these signs is not a manifest, not even a wrong one.
+//! There is no complete list of such files, so mainstay looks for signs of a manifest: `apiVersion`
+//! or `kind` at the top level of a document, or an object name in its metadata, even with typos. A
+//! file without any of these is not treated as a manifest, not even an invalid one.
 
 use serde_json::Value;
 
@@ -11,12 +11,12 @@ use super::{suggest::distance, yaml::Document};
 /// The beginning of a Git LFS pointer.
 const LFS: &[u8] = b"version https://git-lfs.github.com/spec/";
 
-/// Programs that write `apiVersion` and `kind` into their own files, which are not for a cluster.
-/// If a CustomResourceDefinition defines their kinds, such files are ordinary manifests.
+/// Tools that use `apiVersion` and `kind` in their own files, which are not meant for a cluster. If
+/// a CustomResourceDefinition defines their kinds, such files are ordinary manifests.
 const TOOLS: [&str; 6] =
     ["backstage.io", "ctlptl.dev", "eksctl.io", "k3d.io", "kind.x-k8s.io", "skaffold"];
 
-/// Most wrong letters in a key that still counts as `apiversion`.
+/// Maximum number of typos in a key that still counts as `apiversion`.
 const SLIPS_MAX: usize = 2;
 
 /// Whether Git has only a pointer to the file, not the file itself.
@@ -25,8 +25,8 @@ pub(super) fn is_lfs_pointer(bytes: &[u8]) -> bool {
 }
 
 /// The reason why a manifest in Git LFS cannot be read.
-pub(super) const NOT_IN_GIT: &str = "is kept by Git LFS: Git has only a pointer to it; commit the \
-                                     file itself (`git lfs untrack`, then `git add --renormalize`)";
+pub(super) const NOT_IN_GIT: &str = "is stored in Git LFS, so the repository contains only a pointer; commit the file itself (`git lfs untrack`, \
+     then `git add --renormalize`)";
 
 /// Whether an object is the configuration of a program, and not an object of a cluster.
 pub(super) fn is_of_tool(api_version: &str) -> bool {
@@ -34,14 +34,14 @@ pub(super) fn is_of_tool(api_version: &str) -> bool {
     TOOLS.contains(&group)
 }
 
-/// Finds a misspelt `apiVersion` or `kind` among the keys of a value.
+/// Finds a misspelled `apiVersion` or `kind` among the keys of a value.
 pub(super) fn slip<'v>(value: &'v Value, right: &str) -> Option<&'v str> {
     let keys = value.as_object()?.keys().map(String::as_str);
     let (word, slips_max) = (letters(right), if right == "kind" { 1 } else { SLIPS_MAX });
     keys.filter(|key| *key != right).find(|key| is_near(&letters(key), &word, slips_max))
 }
 
-/// Whether the documents of a file belong to another program.
+/// Whether the documents of a file belong to another tool.
 pub(super) fn is_foreign(path: &str, documents: &[Document]) -> bool {
     let is_values = is_values(path);
     !documents.iter().any(|document| match &document.value {
@@ -50,7 +50,7 @@ pub(super) fn is_foreign(path: &str, documents: &[Document]) -> bool {
     })
 }
 
-/// As [`is_foreign`], for a file that is not valid YAML.
+/// Like [`is_foreign`], for a file that is not valid YAML.
 pub(super) fn is_foreign_text(path: &str, bytes: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes).replace('\0', "");
     if path.ends_with(".json") {
@@ -91,7 +91,7 @@ fn is_near(word: &str, right: &str, slips_max: usize) -> bool {
     word.len().abs_diff(right.len()) <= slips_max && distance(word, right) <= slips_max
 }
 
-/// The letters and digits of a key, in lower case, since people separate and capitalise words
+/// The letters and digits of a key, in lower case, since people separate and capitalize words
 /// differently.
 fn letters(key: &str) -> String {
     key.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
@@ -126,7 +126,7 @@ mod tests {
         }
     }
 
-    /// What must not happen: a manifest is ignored because of a typing mistake.
+    /// What must not happen: a manifest is ignored because of a typo.
     #[test]
     fn manifest_with_a_typo_is_not_treated_as_a_non_kubernetes_file() {
         let rest = "metadata: {labels: {a: b}}\nspec: {}\n";

@@ -7,8 +7,8 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use smol_str::{SmolStr, format_smolstr};
 
-/// The version of [`manifest_hash`]. It rises when a release hashes the same manifest differently:
-/// hashes of two versions are never compared.
+/// The version of [`manifest_hash`]. It is incremented when a release hashes the same manifest
+/// differently: hashes of different versions are never compared.
 const VERSION: u8 = 1;
 
 /// The first 128 bits of the SHA-256 of an object with its defaults.
@@ -16,8 +16,8 @@ pub(super) fn digest(object: &[u8]) -> u128 {
     Sha256::digest(object).iter().take(16).fold(0, |sum, byte| (sum << 8) | u128::from(*byte))
 }
 
-/// The hash of a manifest as its author wrote it, before the defaults: `1:` and 80 bits of the
-/// SHA-256 of its canonical JSON, which a [`SmolStr`] holds without memory of its own.
+/// The hash of a manifest as written, before defaulting: `1:` and 80 bits of the SHA-256 of its
+/// canonical JSON, which a [`SmolStr`] stores inline.
 pub(super) fn manifest_hash(manifest: &Value) -> SmolStr {
     let hash = Sha256::digest(manifest.to_string());
     let bits = hash.iter().take(10).fold(0_u128, |sum, byte| (sum << 8) | u128::from(*byte));

@@ -5,7 +5,8 @@ use model::{Problem, text};
 /// The file at the root of the repository that lists the files which are not manifests.
 pub const IGNORE_FILE: &str = ".mainstayignore";
 
-/// Most rules that are read; later ones are ignored. This limits the cost of each path.
+/// Maximum number of rules that are read; later ones are ignored. This limits the cost of each
+/// path.
 const RULES_MAX: usize = 1000;
 
 /// Files of package managers, which are often too large to be read as manifests.
@@ -14,9 +15,9 @@ const LOCK_FILES: [&str; 3] = ["npm-shrinkwrap.json", "package-lock.json", "pnpm
 /// The rules of [`IGNORE_FILE`]: one pattern per line, `#` starts a comment.
 ///
 /// A pattern with a slash inside is matched from the root; a pattern without one is matched against
-/// every folder and file name. A slash at the end matches only folders. `*` stands for any
-/// characters except `/`, `**` for any number of folders. `!` cancels earlier rules for a path. The
-/// last matching rule applies.
+/// every directory and file name. A slash at the end matches only directories. `*` stands for any
+/// characters except `/`, `**` for any number of directories. `!` cancels earlier rules for a path.
+/// The last matching rule applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ignore(Vec<Rule>);
 

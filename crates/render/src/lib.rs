@@ -1,14 +1,14 @@
 //! Renders the files of a commit into objects and problems.
 //!
 //! In: bytes by path. Out: the objects with their positions, and all problems of the commit at
-//! once. Called by `gitops` (and by `mainstay vet` and `plan`). There are two levels, so
-//! that an unchanged file costs nothing. The result of [`render_file`] depends only on path and
-//! bytes, so it can be cached by path and blob id; the result of [`render_kustomization`] can be
-//! cached by the paths that it requested. A [`Layout`] decides which of the two applies to a path.
-//! A [`Manifests`] combines the files of one commit, and replaces the changed files for the next
+//! once. Called by `gitops` (and by `mainstay vet` and `plan`). There are two levels, so that an
+//! unchanged file costs nothing. The result of [`render_file`] depends only on path and bytes, so
+//! it can be cached by path and blob id; the result of [`render_kustomization`] can be cached by
+//! the paths that it requested. A [`Layout`] decides which of the two applies to a path. A
+//! [`Manifests`] combines the files of one commit, and replaces the changed files for the next
 //! commit ([`combine()`] does this in one step). [`prune_guard`] decides which objects may be
-//! deleted. This crate never reads a disk or Git, and never panics on any bytes: a mistake in a
-//! file is a [`Problem`], not a failure.
+//! deleted. This crate never reads a disk or Git, and never panics on any bytes: an error in a file
+//! is a [`Problem`], not a failure.
 
 mod combine;
 pub mod edit;
@@ -41,6 +41,7 @@ pub use kustomize::{
 pub use manifests::{Manifests, Options};
 pub use prune::{
     Deletions, NAMING_TRAILER, PruneOptions, TRAILER, approval, deletion_of, prune_guard,
+    without_approval_advice,
 };
 pub use yaml::{BYTES_MAX, documents};
 
@@ -66,23 +67,23 @@ pub struct RenderedObject {
     /// from equal manifests, also when releases with other defaults rendered them.
     pub manifest_hash: SmolStr,
     /// Whether the file leaves out `spec.replicas`, in a kind with this field: then an autoscaler
-    /// or a person sets the number.
+    /// or a user sets the number.
     pub open: bool,
 }
 
-/// The objects of a commit. The commit may be admitted when `problems` is empty.
+/// The objects of a commit. The commit may be accepted when `problems` is empty.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rendered {
     /// Every object that could be read, by key.
     pub objects: BTreeMap<Key, RenderedObject>,
-    /// The problems for which the commit cannot be admitted, in the order of files and lines.
+    /// The problems for which the commit cannot be accepted, in the order of files and lines.
     pub problems: Vec<Problem>,
     /// Warnings for the author of the commit.
     pub warnings: Vec<Problem>,
 }
 
 /// Renders a whole commit: [`render_file`] for each file that is read directly,
-/// [`render_kustomization`] for each folder that is rendered on its own, then [`combine()`].
+/// [`render_kustomization`] for each directory that is rendered on its own, then [`combine()`].
 pub fn render<'a>(
     files: impl IntoIterator<Item = (&'a str, &'a [u8])>,
     options: &Options,

@@ -19,8 +19,8 @@ use super::{FileResult, Layout, RenderedObject, file::validate_custom};
 /// Namespaces that every cluster has.
 const BUILT_IN: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
 
-/// Most problems (and most warnings) of one commit: they are stored in its status, which is written
-/// to the log.
+/// Maximum number of problems (and of warnings) of one commit: they are stored in its status,
+/// which is written to the Raft log.
 const PROBLEMS_MAX: usize = 1000;
 
 /// The state of the cluster for which a commit is rendered.
@@ -156,7 +156,7 @@ impl Manifests {
         self.files.get(path)
     }
 
-    /// The paths of files of other programs, which are not read. Checks every file.
+    /// The paths of files of other tools, which are not read. Checks every file.
     pub fn foreign(&self) -> impl Iterator<Item = &str> {
         self.files.values().filter(|file| file.foreign).map(|file| file.path.as_str())
     }
@@ -210,9 +210,9 @@ impl Manifests {
         self.kinds.iter().map(|(kind, count)| (kind, *count))
     }
 
-    /// The problems for which the commit cannot be admitted, in the order of files and lines:
-    /// mistakes in files, objects that are written twice, missing namespaces. The cost depends on
-    /// the files with problems, and on the namespaces.
+    /// The problems for which the commit cannot be accepted, in the order of files and lines:
+    /// errors in files, objects that are written twice, missing namespaces. The cost depends on the
+    /// files with problems, and on the namespaces.
     pub fn problems(&self, options: &Options) -> Vec<Problem> {
         let mut problems: Vec<Problem> =
             self.telling().flat_map(|f| f.problems.iter().cloned()).collect();
@@ -222,7 +222,7 @@ impl Manifests {
         problems
     }
 
-    /// Warnings for the author of a commit that can be admitted.
+    /// Warnings for the author of a commit that can be accepted.
     pub fn warnings(&self) -> Vec<Problem> {
         let mut warnings = self.telling().flat_map(|f| f.warnings.iter().cloned()).collect();
         settle(&mut warnings);
@@ -282,9 +282,9 @@ impl Manifests {
             let Some((file, line, made_by)) = positions.iter().min().cloned() else { continue };
             let wanted = match positions.len() {
                 1 => String::new(),
-                n => format!(", which {n} objects are in"),
+                n => format!(" (used by {n} objects)"),
             };
-            let by = made_by.map(|by| format!(" (as {by} makes it)")).unwrap_or_default();
+            let by = made_by.map(|by| format!(" (as rendered by {by})")).unwrap_or_default();
             let message = format!(
                 "namespaces {:?} not found{wanted}: add a Namespace to the repository{by}",
                 namespace.as_str()
@@ -301,21 +301,21 @@ fn undecided(paths: &[&str], keys: &[&Key]) -> Problem {
     let folder = |path: &str| match path.rsplit_once('/') {
         _ if !Layout::is_kustomization(path) => path.to_owned(),
         Some((folder, _)) => folder.to_owned(),
-        None => "the top of the repository".to_owned(),
+        None => "the repository root".to_owned(),
     };
     let names: Vec<String> = paths.iter().map(|path| folder(path)).collect();
     let (last, others) = names.split_last().map_or(("", &[][..]), |(l, o)| (l.as_str(), o));
     let what = match keys {
         [key] => key.to_string(),
-        [key, ..] => format!("the same {} objects ({key} is one)", keys.len()),
+        [key, ..] => format!("the same {} objects (including {key})", keys.len()),
         [] => String::new(),
     };
     let message = match others {
-        [] => format!("makes {what} twice: keep one"),
+        [] => format!("produces {what} twice: keep one"),
         others => format!(
-            "{} and {last} make {what}, and nothing says which one is followed: follow one folder \
-             (`source.path: {last}` in server.yaml, `--path` of `mainstay bootstrap`), write a \
-             kustomization.yaml at the top that names one, or name the others in {}",
+            "{} and {last} produce {what}, and no setting selects one of them: sync one directory (`source.path: \
+             {last}` in server.yaml, `--path` of `mainstay bootstrap`), add a kustomization.yaml at the root that \
+             references one, or list the others in {}",
             others.join(", "),
             super::IGNORE_FILE
         ),

@@ -20,7 +20,7 @@ const PRECIOUS: [&str; 3] = ["Namespace", "PersistentVolume", "PersistentVolumeC
 /// The limits for deletions without approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PruneOptions {
-    /// Highest percentage of the owned objects.
+    /// Maximum percentage of the owned objects.
     pub share_percent_max: usize,
     /// The number of objects that may always be deleted, independent of their percentage: deleting
     /// a demo of four objects is not an accident.
@@ -53,7 +53,8 @@ pub struct Deletions {
 /// `trailers` (name and value; a word of `YES`).
 pub fn prune_guard(
     Deletions { keys: mut gone, with_data }: Deletions,
-    (owned, wanted): (usize, usize),
+    owned: usize,
+    wanted: usize,
     trailers: &[(String, String)],
     options: PruneOptions,
 ) -> Result<Vec<Key>, Problem> {
@@ -63,8 +64,8 @@ pub fn prune_guard(
     let refuse = |message: String| Err(Problem { message, ..Problem::default() });
     if wanted == 0 && !gone.iter().all(|key| is_named(key, trailers)) {
         return refuse(format!(
-            "the commit holds no object, and {owned} are live: an empty tree never deletes; check \
-             branch and path, or delete the objects one by one"
+            "the commit contains no objects, but the cluster has {owned}: an empty tree is never used for \
+             pruning; check the branch and path, or delete the objects individually"
         ));
     }
     if let Err(ask) = approval(trailers) {
@@ -79,7 +80,7 @@ pub fn prune_guard(
             gone.len() > options.count_free && gone.len() * 100 > owned * options.share_percent_max;
         if many {
             return refuse(format!(
-                "the commit deletes {} of {owned} objects, more than {} %: {ask}",
+                "the commit deletes {} of {owned} objects, more than {}%: {ask}",
                 gone.len(),
                 options.share_percent_max
             ));
@@ -90,12 +91,12 @@ pub fn prune_guard(
     Ok(gone)
 }
 
-/// The start of the message with which a commit is refused that deletes an object with data.
+/// The prefix of the message that rejects a commit for deleting an object with data.
 pub fn deletion_of(key: &Key) -> String {
     format!("the commit deletes {key} and ")
 }
 
-/// Whether the trailers approve that data are deleted; if not, what to write there.
+/// Whether the trailers approve deleting data; if not, a hint on how to approve it.
 pub fn approval(trailers: &[(String, String)]) -> Result<(), String> {
     if approved(trailers) { Ok(()) } else { Err(approval_advice(trailers)) }
 }
@@ -114,6 +115,12 @@ fn approval_advice(trailers: &[(String, String)]) -> String {
     }
 }
 
+/// A message about an unapproved deletion without its advice, which depends on the trailers.
+pub fn without_approval_advice(message: &str) -> &str {
+    let starts = [": if that is intended, add", ": the trailer says \""];
+    starts.iter().filter_map(|start| message.find(start)).min().map_or(message, |at| &message[..at])
+}
+
 fn is_named(key: &Key, trailers: &[(String, String)]) -> bool {
     let path = key.to_path();
     let mut named = trailers.iter().filter(|(name, _)| name.eq_ignore_ascii_case(NAMING_TRAILER));
@@ -130,4 +137,17 @@ fn approved(trailers: &[(String, String)]) -> bool {
 fn answers(trailers: &[(String, String)]) -> impl Iterator<Item = &str> {
     let ours = trailers.iter().filter(|(name, _)| name.eq_ignore_ascii_case(TRAILER));
     ours.map(|(_, value)| value.trim())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deletion_is_recognized_with_either_advice() {
+        for trailers in [vec![], vec![(TRAILER.to_owned(), "maybe".to_owned())]] {
+            let message = format!("the commit deletes a: {}", approval_advice(&trailers));
+            assert_eq!(without_approval_advice(&message), "the commit deletes a");
+        }
+    }
 }

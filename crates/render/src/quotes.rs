@@ -1,13 +1,13 @@
-//! Quoted texts whose further lines are not indented deeper than their key.
+//! Quoted strings whose continuation lines are not indented deeper than their key.
 //!
-//! YAML requires a deeper indentation of these lines, and so does mainstay's parser; Kubernetes'
-//! own parser accepts any indentation. Spaces at the beginning of such a line have no meaning, so
-//! additional spaces change nothing.
+//! YAML requires these lines to be indented deeper, and so does mainstay's parser; the Kubernetes
+//! parser accepts any indentation. Leading spaces on such a line are insignificant, so adding more
+//! changes nothing.
 
 use granit_parser::Parser;
 
-/// Indents the lines of the first quoted text that the parser does not accept. `None` when the text
-/// has another mistake.
+/// Indents the lines of the first quoted string that the parser does not accept. `None` when the
+/// text has another error.
 pub(super) fn moved_right(text: &str) -> Option<String> {
     let read = Parser::new_from_str(text).map_while(Result::ok);
     let behind = read.filter_map(|(_, span)| span.end.byte_offset()).max().unwrap_or(0);
@@ -19,7 +19,7 @@ pub(super) fn moved_right(text: &str) -> Option<String> {
     (inside.len() > end - start).then(|| [&text[..start], &inside, &text[end..]].concat())
 }
 
-/// The position of the next quoted text outside of comments.
+/// The position of the next quoted string outside of comments.
 fn opening(text: &str) -> Option<usize> {
     let mut in_comment = false;
     let begins = |(_, c): &(usize, char)| {
@@ -34,7 +34,7 @@ fn opening(text: &str) -> Option<usize> {
     text.char_indices().find(begins).map(|(at, _)| at)
 }
 
-/// The end of the quoted text at the beginning of `text`.
+/// The end of the quoted string at the beginning of `text`.
 fn closing(text: &str) -> Option<usize> {
     let quote = *text.as_bytes().first()?;
     let (bytes, mut at) = (text.as_bytes(), 1);

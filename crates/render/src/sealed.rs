@@ -28,7 +28,7 @@ const BLOCK: &str = "sops";
 /// The suffix of keys that SOPS leaves unencrypted by default.
 const UNENCRYPTED_SUFFIX: &str = "_unencrypted";
 
-/// Most recipients of one file: a reader tries each of them.
+/// Maximum number of recipients of one file: a reader tries each of them.
 const RECIPIENTS_MAX: usize = 64;
 
 /// The kinds whose values may be sealed, and the fields with these values.
@@ -93,7 +93,7 @@ pub enum ScalarKind {
 }
 
 impl SealedFile {
-    /// Whether the checksum covers the namespaces in which the values may be opened.
+    /// Whether the checksum covers the namespaces in which the values may be decrypted.
     pub fn is_bound(&self) -> bool {
         let bound =
             |text: &String| serde_json::from_str(text).is_ok_and(|s: Seal| s.namespace.is_some());
@@ -196,7 +196,7 @@ impl Rule {
 }
 
 fn regex(text: &str) -> Result<Regex, String> {
-    Regex::new(text).map_err(|_| format!("{text:?} is not a regular expression"))
+    Regex::new(text).map_err(|_| format!("{text:?} is not a valid regular expression"))
 }
 
 /// The fields by which a file, or a rule of `.sops.yaml`, selects the encrypted values.
@@ -216,8 +216,8 @@ impl RuleFields {
     pub fn rule(&self) -> Result<Option<Rule>, String> {
         let comments = [&self.unencrypted_comment_regex, &self.encrypted_comment_regex];
         if comments.iter().any(|text| !text.is_empty()) {
-            return Err("values that comments select are not opened here: select them by \
-                        encrypted_regex and seal the file again"
+            return Err("selecting encrypted values by comment is not supported: select them with encrypted_regex and \
+                 seal the file again"
                 .to_owned());
         }
         let rules = [
@@ -234,8 +234,7 @@ impl RuleFields {
         match (rules_set.next(), rules_set.next()) {
             (None, _) => Ok(None),
             (Some(rule), None) => rule.map(Some),
-            (Some(_), Some(_)) => Err("only one of encrypted_suffix, unencrypted_suffix, \
-                                       encrypted_regex and unencrypted_regex may be said"
+            (Some(_), Some(_)) => Err("only one of encrypted_suffix, unencrypted_suffix, encrypted_regex and unencrypted_regex can be set"
                 .to_owned()),
         }
     }
@@ -273,21 +272,21 @@ where
 
 impl Block {
     fn read(value: &Value) -> Result<Self, String> {
-        let mut block: Self = serde_json::from_value(value.clone()).map_err(|error| {
-            format!("it is not a block of SOPS: {}", explain(&error.to_string()))
-        })?;
+        let mut block: Self = serde_json::from_value(value.clone())
+            .map_err(|error| format!("invalid SOPS metadata: {}", explain(&error.to_string())))?;
         if block.key_groups.len() > 1 {
-            return Err("a file that takes keys of several groups is not opened here: seal it \
-                        with one group"
-                .to_owned());
+            return Err(
+                "files with multiple key groups are not supported: seal the file with one group"
+                    .to_owned(),
+            );
         }
         block.age.extend(block.key_groups.drain(..).flat_map(|group| group.age));
         match block.age.len() {
-            0 => Err("it has no age recipient, and other keys are not opened here: seal it for \
-                      the cluster's age recipient as well"
+            0 => Err("the file has no age recipient, and other key types are not supported: also seal it for the \
+                 cluster's age recipient"
                 .to_owned()),
             1..=RECIPIENTS_MAX => Ok(block),
-            _ => Err(format!("it has more than {RECIPIENTS_MAX} recipients")),
+            _ => Err(format!("the file has more than {RECIPIENTS_MAX} recipients")),
         }
     }
 }
@@ -308,11 +307,11 @@ pub fn is_sealed(bytes: &[u8]) -> bool {
 ///
 /// # Errors
 ///
-/// The mistake in the `sops` block, or that there is no block.
+/// The error in the `sops` block, or that there is no block.
 pub fn rule_of(text: &str) -> Result<Rule, String> {
     let documents = yaml::documents(text.as_bytes()).map_err(|fault| fault.message)?;
     let sealed = documents.iter().find(|document| has_block(document));
-    let sealed = sealed.ok_or_else(|| "it is not sealed".to_owned())?;
+    let sealed = sealed.ok_or_else(|| "the file is not sealed".to_owned())?;
     let rule = Block::read(&sealed[BLOCK])?.rule.rule()?;
     Ok(rule.unwrap_or_else(|| Rule::UnencryptedSuffix(UNENCRYPTED_SUFFIX.to_owned())))
 }
@@ -321,11 +320,11 @@ pub fn rule_of(text: &str) -> Result<Rule, String> {
 ///
 /// # Errors
 ///
-/// The mistake in the `sops` block, or that there is no block.
+/// The error in the `sops` block, or that there is no block.
 pub fn recipients_of(text: &str) -> Result<Vec<WrappedKey>, String> {
     let documents = yaml::documents(text.as_bytes()).map_err(|fault| fault.message)?;
     let sealed = documents.iter().find(|document| has_block(document));
-    let sealed = sealed.ok_or_else(|| "it is not sealed".to_owned())?;
+    let sealed = sealed.ok_or_else(|| "the file is not sealed".to_owned())?;
     Block::read(&sealed[BLOCK]).map(|block| block.age)
 }
 
@@ -339,13 +338,12 @@ pub fn without_block(text: &str) -> Option<String> {
     edit::without_field(text, BLOCK)
 }
 
-/// Refuses a sealed file as a part of another object: it could not be opened there.
-pub(super) fn refuse_parts(path: &str, bytes: &[u8]) -> Result<(), String> {
+/// Rejects a sealed file used as part of another object: it could not be decrypted there.
+pub(super) fn reject_sealed_part(path: &str, bytes: &[u8]) -> Result<(), String> {
     match Seal::is_in(bytes) {
         false => Ok(()),
         true => Err(format!(
-            "{path} is sealed, and no generator opens it: seal a manifest of the Secret and name \
-             that in resources"
+            "{path} is sealed, and generators cannot decrypt files: seal a Secret manifest and list it in resources"
         )),
     }
 }
@@ -437,20 +435,19 @@ fn unfit(kind: &str, leaf: &Leaf) -> Option<String> {
     match type_of(&leaf.text) {
         Some("str" | "bytes") => None,
         Some(other) => Some(format!(
-            "a value has to be a text and this is of type {other}: open \
-                                     the file and write it in quotes"
+            "expected a string, got type {other}: decrypt the file and quote the value"
         )),
         None => Some(
-            "this value should be encrypted and is not: seal the file again, and take \
-                      the value for known to everybody who can read the repository"
+            "this value should be encrypted but is not: seal the file again, and treat the value as exposed to \
+             anyone who can read the repository"
                 .to_owned(),
         ),
     }
 }
 
 fn nowhere() -> String {
-    "only the data of Secrets and ConfigMaps may be sealed, since everything else is shown to \
-     everybody: seal the file with encrypted_regex: ^(data|stringData)$"
+    "only the data of Secrets and ConfigMaps can be sealed, because all other fields are visible to everyone: \
+     seal the file with encrypted_regex: ^(data|stringData)$"
         .to_owned()
 }
 
@@ -503,8 +500,9 @@ fn seal(value: &mut Value, sealed: &[&Leaf], age: &[WrappedKey]) -> String {
     text
 }
 
-/// The reason why a text cannot be sealed or opened.
-const UNREAD: &str = "anchors, aliases and tags are not read in a sealed file: write it out";
+/// The reason why a text cannot be sealed or decrypted.
+const UNREAD: &str =
+    "anchors, aliases and tags are not supported in a sealed file: write out the values";
 
 /// All values of a text in order, without those of `sops` blocks and without `null`.
 ///
@@ -512,7 +510,7 @@ const UNREAD: &str = "anchors, aliases and tags are not read in a sealed file: w
 ///
 /// The part that cannot be read in the same way as by SOPS.
 pub fn leaves_of(text: &str, rule: &Rule) -> Result<Vec<Leaf>, String> {
-    let documents = node::documents(text).ok_or("it is written in a way that is not read here")?;
+    let documents = node::documents(text).ok_or("the file uses unsupported YAML syntax")?;
     let mut walk = Walk { text, rule, leaves: Vec::new(), behind: 0, line: 1 };
     for (number, document) in documents.iter().enumerate() {
         walk.node(number, &mut Vec::new(), false, &document.root)?;
@@ -613,8 +611,8 @@ fn scalar(plain: bool, text: &str) -> Result<Option<(ScalarKind, String)>, Strin
         return as_text();
     }
     if is_time(text) {
-        let why = "a date without quotes is a time to some readers and a text to others: write it \
-                   in quotes";
+        let why =
+            "an unquoted date is a timestamp to some YAML parsers and a string to others: quote it";
         return Err(why.to_owned());
     }
     let digits = text.replace('_', "");

@@ -45,17 +45,17 @@ pub(super) fn secret_of(object: &Value) -> Result<Value, (String, String)> {
     let spec = serde_json::from_value::<Spec>(object["spec"].clone());
     let spec = spec.map_err(|e| ("spec".to_owned(), model::explain(&e.to_string())))?;
     if !spec.data.is_null() {
-        return wrong("spec.data", "it was sealed by a version before 0.7: seal it again");
+        return wrong("spec.data", "sealed by a version older than 0.7: seal it again");
     }
     let mut data = Map::new();
     for (name, text) in &spec.template.data {
         let field = format!("spec.template.data.{name}");
         match text.as_str() {
             Some(text) if text.contains("{{") => {
-                return wrong(&field, "templates are not filled in here: seal the whole text");
+                return wrong(&field, "templates are not supported: seal the complete value");
             }
             Some(text) => drop(data.insert(name.clone(), STANDARD.encode(text).into())),
-            None => return wrong(&field, "expected a text"),
+            None => return wrong(&field, "expected a string"),
         }
     }
     for (name, sealed) in &spec.encrypted_data {

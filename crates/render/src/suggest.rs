@@ -1,6 +1,6 @@
-//! Suggests the correct name for a misspelt one.
+//! Suggests the correct name for a misspelled one.
 
-/// The name nearest to `wrong`, if it is near enough for a typing mistake.
+/// The name nearest to `wrong`, if it is near enough for a typo.
 pub(super) fn nearest<'a>(wrong: &str, names: &'a [String]) -> Option<&'a str> {
     let starts = |n: &&String| wrong.len() >= 3 && n.starts_with(wrong);
     if let Some(longer) = names.iter().find(starts) {
@@ -12,7 +12,7 @@ pub(super) fn nearest<'a>(wrong: &str, names: &'a [String]) -> Option<&'a str> {
     (near.0 <= most).then_some(near.1.as_str())
 }
 
-/// The number of letters to add, drop, change or swap (Damerau and Levenshtein, neighbours only).
+/// The number of letters to add, drop, change or swap (Damerau and Levenshtein, neighbors only).
 pub(super) fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     let mut before: Vec<usize> = vec![0; b.len() + 1];

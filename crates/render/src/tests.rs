@@ -10,7 +10,7 @@ use super::*;
 
 mod ordinary;
 
-/// Most processor time for any hostile file, in an unoptimised build.
+/// Maximum CPU time for any malicious file, in an unoptimized build.
 const HOSTILE_SECONDS_MAX: u64 = 20;
 
 fn rendered(files: &[(&str, &str)]) -> Rendered {
@@ -145,16 +145,16 @@ metadata: {generateName: x-}
             problem web.yaml:26: spec.ports[0].port: Invalid value: 70000: must be between 1 and 65535, inclusive
             problem web.yaml:26: spec.ports[0].targetPort: Invalid value: 70000: must be between 1 and 65535, inclusive
             problem web.yaml:28: spec: Invalid value: null: either `defaultBackend` or `rules` must be specified
-            problem web.yaml:32: apiVersion: Unsupported value: "extensions/v1beta1": Deployment is served as apps/v1 now; write apiVersion: apps/v1
-            problem web.yaml:36: apiVersion and kind are required: add them, or name the file in .mainstayignore if it is not a Kubernetes object
-            problem web.yaml:39: kind: Forbidden: Node objects are made by the cluster itself: remove this one from the repository
+            problem web.yaml:32: apiVersion: Unsupported value: "extensions/v1beta1": Deployment has moved to apps/v1; use apiVersion: apps/v1
+            problem web.yaml:36: apiVersion and kind are required: add them, or list the file in .mainstayignore if it is not a Kubernetes object
+            problem web.yaml:39: kind: Forbidden: Node objects are created by the cluster: remove this one from the repository
             problem web.yaml:42: metadata.namespace: namespaces "nowhere" not found: add a Namespace to the repository
-            problem web.yaml:48: metadata.generateName: Forbidden: a generated name would make a new object with each commit: write metadata.name
+            problem web.yaml:48: metadata.generateName: Forbidden: a generated name would create a new object on every commit: set metadata.name
         "#]],
     );
 }
 
-/// The API accepts a kind whose controller does not exist yet; Git refuses it.
+/// The API accepts a kind whose controller does not exist yet; Git rejects it.
 #[test]
 fn unsupported_kinds_are_rejected_by_name() {
     check(
@@ -197,10 +197,10 @@ metadata: {name: mine}
             ResourceQuota default/few (shop.yaml:6)
             Role default/system:reader (shop.yaml:1)
             problem shop.yaml:12: kind: Unsupported value: "CSIDriver": storage.k8s.io/v1 CSIDriver is not supported yet
-            problem shop.yaml:16: apiVersion: Unsupported value: "autoscaling/v2beta2": HorizontalPodAutoscaler is served as autoscaling/v2 now; write apiVersion: autoscaling/v2
+            problem shop.yaml:16: apiVersion: Unsupported value: "autoscaling/v2beta2": HorizontalPodAutoscaler has moved to autoscaling/v2; use apiVersion: autoscaling/v2
             problem shop.yaml:21: kind: Unsupported value: "CSIDriver": storage.k8s.io/v1 CSIDriver is not supported yet
             problem shop.yaml:25: kind: Unsupported value: "PodTemplate": v1 PodTemplate is not supported yet
-            problem shop.yaml:29: kind: Forbidden: CertificateSigningRequest objects are made by the cluster itself: remove this one from the repository
+            problem shop.yaml:29: kind: Forbidden: CertificateSigningRequest objects are created by the cluster: remove this one from the repository
         "#]],
     );
 }
@@ -235,8 +235,8 @@ spec:
         expect![[r#"
             Ingress default/good (web.yaml:13)
             problem web.yaml:10: spec.rules[0].http.paths[1].path: Invalid value: "x": must be an absolute path
-            warning web.yaml:1: apiVersion: "extensions/v1beta1": this Ingress is taken as one of networking.k8s.io/v1: write apiVersion: networking.k8s.io/v1 with pathType and backend.service
-            warning web.yaml:13: apiVersion: "networking.k8s.io/v1beta1": this Ingress is taken as one of networking.k8s.io/v1: write apiVersion: networking.k8s.io/v1 with pathType and backend.service
+            warning web.yaml:1: apiVersion: "extensions/v1beta1": this Ingress was converted to networking.k8s.io/v1; use apiVersion: networking.k8s.io/v1 with pathType and backend.service
+            warning web.yaml:13: apiVersion: "networking.k8s.io/v1beta1": this Ingress was converted to networking.k8s.io/v1; use apiVersion: networking.k8s.io/v1 with pathType and backend.service
         "#]],
     );
 }
@@ -292,9 +292,9 @@ fn custom_resources_are_validated_against_their_crd() {
             Plum default/a (a.yaml:1)
             problem bad.yaml:5: spec.grams: Invalid value: 0: spec.grams in body should be greater than or equal to 1
             problem bad.yaml:12: spec.ripa: unknown field "ripa": did you mean "ripe"?
-            problem list.yaml:7: metadata.generateName: Forbidden: a generated name would make a new object with each commit: write metadata.name
+            problem list.yaml:7: metadata.generateName: Forbidden: a generated name would create a new object on every commit: set metadata.name
             problem other.yaml:2: kind: Unsupported value: "Plum": fruit.example/v2 has no kind Plum
-            problem other.yaml:6: kind: Unsupported value: "Pear": no CustomResourceDefinition adds this kind to fruit.example/v1: add it to the repository
+            problem other.yaml:6: kind: Unsupported value: "Pear": no CustomResourceDefinition defines this kind in fruit.example/v1: add one to the repository
             problem twice.yaml:1: metadata.name: Plum default/a is already defined at a.yaml:1: keep one of the two
         "#]],
     );
@@ -335,7 +335,7 @@ fn crd_may_define_a_group_under_k8s_io() {
             Plum default/a (plum.yaml:1)
             problem review.yaml:2: kind: Unsupported value: "TokenReview": authentication.k8s.io/v1 TokenReview is not supported yet
             problem typo.yaml:2: kind: Unsupported value: "Ingres": networking.k8s.io/v1 has no kind Ingres
-            problem undefined.yaml:2: kind: Unsupported value: "VolumeSnapshot": no CustomResourceDefinition adds this kind to snapshot.storage.k8s.io/v1: add it to the repository
+            problem undefined.yaml:2: kind: Unsupported value: "VolumeSnapshot": no CustomResourceDefinition defines this kind in snapshot.storage.k8s.io/v1: add one to the repository
         "#]],
     );
 }
@@ -365,11 +365,11 @@ fn yaml_errors_and_duplicate_keys_are_reported_with_their_line() {
         expect![[r#"
             ConfigMap default/a (double.yaml:1)
             ConfigMap default/m (merge.yaml:1)
-            problem anchor.yaml:2: no anchor of this name stands above it in the document: write the value
+            problem anchor.yaml:2: unknown anchor: it is not defined earlier in the document; write out the value
             problem bool.yaml:3: metadata.name: expected string, found boolean: put it in quotes
             problem bool.yaml:5: data.a: expected string, found boolean: put it in quotes
-            problem tab.yaml:4: a tab indents this line: YAML takes spaces only
-            warning double.yaml:6: the key "a" stands here twice: remove one; the last one counts
+            problem tab.yaml:4: this line is indented with a tab: YAML only allows spaces
+            warning double.yaml:6: the key "a" is duplicated: remove one; the last one takes precedence
         "#]],
     );
 }
@@ -417,13 +417,10 @@ fn sealed_secret_renders_as_a_secret_unless_its_crd_is_present() {
     assert_eq!(model::Seal::of(&secret).unwrap().controller, Some(model::SealScope::Strict));
     for (spec, why) in [
         ("{encryptedData: {k: '%'}}", "a.yaml:4: spec.encryptedData.k: expected base64"),
-        (
-            "{data: QUJD}",
-            "a.yaml:4: spec.data: it was sealed by a version before 0.7: seal it again",
-        ),
+        ("{data: QUJD}", "a.yaml:4: spec.data: sealed by a version older than 0.7: seal it again"),
         (
             "{template: {data: {k: '{{ .a }}'}}}",
-            "a.yaml:4: spec.template.data.k: templates are not filled in here: seal the whole text",
+            "a.yaml:4: spec.template.data.k: templates are not supported: seal the complete value",
         ),
     ] {
         let problems = whole(spec).problems(&Options::default());
@@ -431,8 +428,8 @@ fn sealed_secret_renders_as_a_secret_unless_its_crd_is_present() {
     }
 }
 
-/// Of a repeated key the last value counts, as in kubectl, with a warning. In a sealed file a
-/// repeated key is an error.
+/// For a duplicate key, the last value takes precedence, as in kubectl, with a warning. In a sealed
+/// file, a duplicate key is an error.
 #[test]
 fn duplicate_key_warns_and_the_last_value_wins() {
     let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  a: one\n  a: two\n";
@@ -441,8 +438,8 @@ fn duplicate_key_warns_and_the_last_value_wins() {
     assert_eq!(result.objects[0].object.value()["data"]["a"], "two");
     assert_eq!((result.warnings.len(), result.warnings[0].line), (1, 6));
     let sealed = text.replace("two", "ENC[AES256_GCM,data:x]");
-    assert!(render_file("a.yaml", sealed.as_bytes()).problems[0].message.contains("twice"));
-    // The problem names the line of the value that counts.
+    assert!(render_file("a.yaml", sealed.as_bytes()).problems[0].message.contains("is duplicated"));
+    // The problem reports the line of the value that takes precedence.
     let wrong = render_file("a.yaml", text.replace("two", "3").as_bytes());
     assert_eq!((wrong.problems.len(), wrong.problems[0].line), (1, 6), "{:?}", wrong.problems);
 }
@@ -479,7 +476,7 @@ fn server_managed_fields_do_not_change_the_digest() {
     assert_eq!(digest(plain), digest(export));
 }
 
-/// The processor time of this thread, which does not depend on other programs.
+/// The CPU time of this thread, which does not depend on other processes.
 fn busy() -> Duration {
     #[expect(clippy::disallowed_methods, reason = "the test bounds the time")]
     let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
@@ -548,7 +545,8 @@ fn prune(
     let keys = live.difference(wanted).cloned().collect();
     prune_guard(
         Deletions { keys, ..Deletions::default() },
-        (live.len(), wanted.len()),
+        live.len(),
+        wanted.len(),
         trailers,
         options,
     )
@@ -560,7 +558,7 @@ fn pruning_an_object_with_data_needs_approval() {
     let guard = |with_data: &[Key]| {
         let with_data = with_data.iter().map(|key| (key.clone(), "all it holds".into())).collect();
         let gone = Deletions { keys: keys.clone(), with_data };
-        prune_guard(gone, (9, 8), &[], PruneOptions::default())
+        prune_guard(gone, 9, 8, &[], PruneOptions::default())
     };
     assert_eq!(guard(&[]), Ok(keys.clone()));
     let refused = guard(&keys).unwrap_err().to_string();
@@ -590,8 +588,8 @@ fn pruning_a_namespace_needs_approval_and_an_empty_tree_never_prunes() {
         Pod/a/3 ConfigMap/a/2
         refused: the commit deletes Namespace a and all it holds: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
         Pod/a/3 ConfigMap/a/2 Namespace//a
-        refused: the commit holds no object, and 4 are live: an empty tree never deletes; check branch and path, or delete the objects one by one
-        refused: the commit holds no object, and 4 are live: an empty tree never deletes; check branch and path, or delete the objects one by one"#]].assert_eq(&all.join("\n"));
+        refused: the commit contains no objects, but the cluster has 4: an empty tree is never used for pruning; check the branch and path, or delete the objects individually
+        refused: the commit contains no objects, but the cluster has 4: an empty tree is never used for pruning; check the branch and path, or delete the objects individually"#]].assert_eq(&all.join("\n"));
 }
 
 #[test]

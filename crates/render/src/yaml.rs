@@ -15,20 +15,20 @@ use super::{
     quotes,
 };
 
-/// Most bytes of one file: 3 MiB, twice as much as Kubernetes accepts in one request. A larger file
-/// is a problem.
+/// Maximum size of one file: 3 MiB, twice what Kubernetes accepts in one request. A larger file is
+/// a problem.
 pub const BYTES_MAX: usize = 3 << 20;
-/// Most documents of one file.
+/// Maximum number of documents of one file.
 const DOCUMENTS_MAX: usize = 10_000;
-/// Deepest nesting; present CustomResourceDefinitions have about 30 levels.
+/// Maximum nesting depth; current CustomResourceDefinitions have about 30 levels.
 const DEPTH_MAX: usize = 64;
-/// Most nodes of one file after aliases were expanded: 20,000 small objects. This limits the memory
-/// for parsing one file to about 60 MB.
+/// Maximum number of nodes of one file after aliases were expanded: 20,000 small objects. This
+/// limits the memory for parsing one file to about 60 MB.
 const NODES_MAX: usize = 300_000;
-/// Most parser events that aliases may repeat.
+/// Maximum number of parser events that aliases may repeat.
 const REPLAYED_MAX: usize = 100_000;
-/// Most quoted texts of one file whose lines are indented: the file is parsed again for each of
-/// them.
+/// Maximum number of quoted strings of one file whose lines are indented: the file is parsed again
+/// for each of them.
 const QUOTES_MOVED_MAX: usize = 32;
 
 /// One document of a file.
@@ -63,9 +63,9 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<Document>, Fault> {
     read_with(bytes, options())
 }
 
-/// As [`read`], but when a map has a key more than once, the last one counts, as in kubectl; the
-/// position of the first duplicate is returned too. This does not apply to a sealed file, whose
-/// checksum would cover values that are lost.
+/// Like [`read`], but for a duplicate key the last value takes precedence, as in kubectl; the
+/// position of the first duplicate is also returned. This does not apply to a sealed file, whose
+/// checksum would cover the discarded values.
 pub(super) fn read_manifests(bytes: &[u8]) -> Result<(Vec<Document>, Option<Fault>), Fault> {
     match read(bytes) {
         Err(twice) if twice.is_twice() && !Seal::is_in(bytes) => {
@@ -81,7 +81,7 @@ fn last_wins() -> Options {
     options
 }
 
-/// As [`read`], but words like `yes` and `on` are texts, as in kustomize.
+/// Like [`read`], but words such as `yes` and `on` are strings, as in kustomize.
 pub(super) fn read_texts(bytes: &[u8]) -> Result<Vec<Document>, Fault> {
     let mut options = options();
     options.strict_booleans = true;
@@ -109,15 +109,16 @@ fn parsed<T: DeserializeOwned>(bytes: &[u8], options: &Options) -> Result<Vec<T>
             None => return Err(faults::fault(&text, &error)),
         }
     }
-    let message = "quoted texts go on too far to the left: indent their lines deeper than the key";
+    let message =
+        "multiline quoted strings are not indented enough: indent their lines deeper than the key";
     Err(Fault { line: 0, message: message.to_owned() })
 }
 
 fn text(bytes: &[u8]) -> Result<Cow<'_, str>, Fault> {
     if bytes.len() > BYTES_MAX {
         let message = format!(
-            "the file has {} bytes, more than the {BYTES_MAX} that are read: split it, or name it \
-             in {} if it is not a manifest",
+            "the file is {} bytes, more than the limit of {BYTES_MAX}: split it, or list it in {} if it is not a \
+             manifest",
             bytes.len(),
             super::IGNORE_FILE
         );
@@ -128,7 +129,7 @@ fn text(bytes: &[u8]) -> Result<Cow<'_, str>, Fault> {
     match text.find('\0') {
         Some(zero) => {
             let line = u32::try_from(text[..zero].matches('\n').count() + 1).unwrap_or(u32::MAX);
-            Err(Fault { line, message: "the text holds a NUL byte: take it out".to_owned() })
+            Err(Fault { line, message: "the file contains a NUL byte: remove it".to_owned() })
         }
         None => Ok(text),
     }

@@ -1,9 +1,9 @@
-//! The pushed branches that could be merged into what runs.
+//! The pushed branches that could be merged into the applied commit.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A pushed branch, with the plan of its merge into the running commit.
+/// A pushed branch, with the plan for merging it into the applied commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BranchLine {
@@ -17,8 +17,8 @@ pub struct BranchLine {
     pub author: String,
     /// The time of the newest commit (RFC 3339).
     pub committed_at: String,
-    /// The plan, as the note on the newest commit has it; absent while the cluster has not planned
-    /// the branch.
+    /// The plan from the note on the latest commit. Absent until the cluster has planned the
+    /// branch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
 }

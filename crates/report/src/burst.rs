@@ -10,18 +10,18 @@ use super::files::touched;
 /// that controllers make for the commit and the reports of agents follow each other faster.
 const QUIET_MS: i64 = 1000;
 
-/// The same for a burst with a refused or held commit, in milliseconds: a person waits for the note
-/// on the commit, and only the source's status changes as well, at the same time.
+/// The same for a burst with a rejected or held commit, in milliseconds: a user is waiting for the
+/// note on the commit, and the only other change, the source's status, happens at the same time.
 const BRIEF_MS: i64 = 100;
 
 /// The longest that a change waits for the end of its burst, in milliseconds: a rollout of minutes
 /// is one burst, and readers of the branch see its progress.
 const GATHER_MS_MAX: i64 = 5000;
 
-/// The changes that the status branch does not show yet, and when they came.
+/// The changes not yet written to the status branch, and when they occurred.
 ///
-/// Holds nothing that must survive: a new leader starts with an empty burst, and finds in State
-/// which changes are still to be shown.
+/// Nothing here needs to persist: a new leader starts with an empty burst and finds the unwritten
+/// changes in State.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Burst {
     /// Changes up to this revision are counted.
@@ -36,7 +36,7 @@ pub struct Burst {
 struct Span {
     first: Timestamp,
     last: Timestamp,
-    /// A person waits for the burst, and no change will follow that could be gathered.
+    /// A user is waiting for the burst, and no further change will follow that could be batched.
     is_final: bool,
 }
 
@@ -122,7 +122,7 @@ mod tests {
         cluster.node("n2");
         burst.see(cluster.state.view(), at(100));
         assert_eq!(burst.due(), Some(at(1100)));
-        // A second look without a change does not prolong the burst.
+        // Polling again without a change does not extend the burst.
         burst.see(cluster.state.view(), at(900));
         assert_eq!(burst.due(), Some(at(1100)));
         for (node, now, due) in [("n3", 1000, 2000), ("n4", 1900, 2900), ("n5", 4800, 5100)] {

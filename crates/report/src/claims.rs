@@ -1,49 +1,48 @@
-//! Claims, and the nodes that hold their data.
+//! PVCs, and the nodes that store their data.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
-use model::{Key, LOCAL_DRIVER, TrashedFolder, VOLUME_NODE, VolumeFolder};
+use model::{Key, LOCAL_DRIVER, TrashedDir, VOLUME_NODE, VolumeDir};
 use serde::{Deserialize, Serialize};
 use state::View;
 
-/// One claim and its volume, or data on a node that belongs to no claim.
+/// A PVC and its volume, or data on a node that belongs to no PVC.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimLine {
-    /// The namespace of the claim.
+    /// The namespace of the PVC.
     pub namespace: String,
-    /// The name of the claim.
+    /// The name of the PVC.
     pub claim: String,
-    /// `Bound`, `Pending`, `Lost` or `Terminating`; or `Left`: data without a claim, which a new
-    /// claim of this name gets back; or `Deleted`: data in the trash of their node.
+    /// `Bound`, `Pending`, `Lost` or `Terminating`; `Left` for data without a PVC, which a new PVC
+    /// with this name reuses; or `Deleted` for data in its node's trash.
     pub phase: String,
-    /// The size of the claim's volume, or the requested size while there is no volume.
+    /// The size of the PVC's volume, or the requested size if there is no volume yet.
     #[serde(skip_serializing_if = "String::is_empty", default)]
     pub size: String,
-    /// The StorageClass of the claim.
+    /// The StorageClass of the PVC.
     #[serde(skip_serializing_if = "String::is_empty", default)]
     pub class: String,
-    /// The PersistentVolume of the claim.
+    /// The PersistentVolume bound to the PVC.
     #[serde(skip_serializing_if = "String::is_empty", default)]
     pub volume: String,
-    /// The node that holds the data.
+    /// The node that stores the data.
     #[serde(skip_serializing_if = "String::is_empty", default)]
     pub node: String,
-    /// The name of the folder that holds the data, below `volumes` in the folder of the node's
-    /// agent.
+    /// The name of the data directory, under `volumes` in the node's agent directory.
     #[serde(skip_serializing_if = "String::is_empty", default)]
     pub folder: String,
-    /// The pods that use the claim and have a node.
+    /// The scheduled pods that use the PVC.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub pods: Vec<String>,
-    /// When the data were moved to the trash, in milliseconds since 1970.
+    /// When the data was moved to the trash, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub deleted_at: Option<i64>,
-    /// When the data in the trash are erased at the latest, in milliseconds since 1970.
+    /// The latest time at which the data is erased from the trash, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub expires_at: Option<i64>,
-    /// The full id of the commit with which the claim was deleted.
+    /// The full ID of the commit that deleted the PVC.
     #[serde(skip_serializing_if = "String::is_empty", default)]
     pub deleted_by: String,
 }
@@ -55,13 +54,13 @@ impl ClaimLine {
     }
 }
 
-/// All claims, ordered by namespace and name, then the data that belongs to no claim, then the
-/// trash, newest first.
+/// All PVCs, ordered by namespace and name, then data that belongs to no PVC, then the trash,
+/// newest first.
 pub fn claims(view: &View) -> Vec<ClaimLine> {
-    let mut folders: BTreeMap<String, (String, VolumeFolder)> = BTreeMap::new();
+    let mut folders: BTreeMap<String, (String, VolumeDir)> = BTreeMap::new();
     for (object, node) in view.list::<Node>(None) {
         let held = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
-        for folder in held.filter_map(|name| name.parse::<VolumeFolder>().ok()) {
+        for folder in held.filter_map(|name| name.parse::<VolumeDir>().ok()) {
             folders.insert(folder.id.clone(), (object.key().name.to_string(), folder));
         }
     }
@@ -99,21 +98,16 @@ fn trash(view: &View) -> Vec<ClaimLine> {
     let mut lines = Vec::new();
     for (object, node) in view.list::<Node>(None) {
         let names = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
-        lines.extend(names.filter_map(|name| TrashedFolder::parse(name)).map(|trashed| {
-            ClaimLine {
-                namespace: trashed.folder.namespace,
-                claim: trashed.folder.claim,
-                phase: "Deleted".to_owned(),
-                node: object.key().name.to_string(),
-                folder: trashed.folder.id,
-                deleted_at: Some(trashed.deleted_at.0),
-                expires_at: Some(trashed.expires_at.0),
-                deleted_by: trashed
-                    .deleted_by
-                    .map(|by| by.tip.as_str().to_owned())
-                    .unwrap_or_default(),
-                ..ClaimLine::default()
-            }
+        lines.extend(names.filter_map(|name| TrashedDir::parse(name)).map(|trashed| ClaimLine {
+            namespace: trashed.folder.namespace,
+            claim: trashed.folder.claim,
+            phase: "Deleted".to_owned(),
+            node: object.key().name.to_string(),
+            folder: trashed.folder.id,
+            deleted_at: Some(trashed.deleted_at.0),
+            expires_at: Some(trashed.expires_at.0),
+            deleted_by: trashed.deleted_by.map(|by| by.tip.as_str().to_owned()).unwrap_or_default(),
+            ..ClaimLine::default()
         }));
     }
     lines.sort_by_key(|line| std::cmp::Reverse(line.deleted_at));
@@ -136,7 +130,7 @@ fn line(key: &Key, claim: &PersistentVolumeClaim) -> ClaimLine {
     }
 }
 
-/// The pods that have a node and have not ended, by the claims that they mount.
+/// The scheduled, non-terminated pods, by the PVCs that they mount.
 fn users(view: &View) -> BTreeMap<Key, Vec<String>> {
     let mut users: BTreeMap<Key, Vec<String>> = BTreeMap::new();
     for (object, pod) in view.list::<Pod>(None) {

@@ -19,28 +19,28 @@ use super::{
     unhealthy::{HealthLine, faults_at, unhealthy},
 };
 
-/// Facts of the log and its servers, which a View does not hold.
+/// The state of the Raft log and its servers, which a View does not contain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LogFacts {
-    /// The id of the server that answers.
+    /// The ID of the responding server.
     pub server: String,
     /// The role of that server: `leader`, `follower`, `candidate` or `learner`.
     pub role: String,
     /// The id of the leader, when the server knows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// The term of the log.
+    /// The current Raft term.
     pub term: u64,
-    /// The index of the last entry in the log.
+    /// The index of the last entry in the Raft log.
     pub last_log_index: u64,
     /// The index of the last entry applied to State.
     pub applied_index: u64,
     /// Every server of the cluster.
     #[serde(default)]
     pub members: Vec<Member>,
-    /// How many more servers may be lost before nothing can be written; absent when the leader does
-    /// not report which servers answer.
+    /// How many more server failures the cluster can tolerate without losing quorum. Absent if the
+    /// leader does not report which servers are reachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub losses_tolerated: Option<u64>,
 }
@@ -55,47 +55,47 @@ pub struct Member {
     pub address: String,
     /// Whether the server votes (a learner does not).
     pub voter: bool,
-    /// For how many seconds the server has not answered the leader; absent when the leader does not
-    /// report it.
+    /// Seconds since the server last responded to the leader. Absent if the leader does not report
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent_seconds: Option<u64>,
-    /// Whether the server cannot store entries, because its disk is full or its log is being
-    /// repaired. Such a server counts as lost.
+    /// Whether the server cannot store entries because its disk is full or its Raft log is being
+    /// repaired. Such a server is considered failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub impaired: bool,
 }
 
-/// A server that has been silent for this many seconds counts as lost; heartbeats come several
-/// times a second.
-const SILENT_SECONDS: u64 = 5;
+/// A server that has not responded for this many seconds is considered failed; heartbeats are sent
+/// several times per second.
+const UNRESPONSIVE_SECONDS: u64 = 5;
 
 impl Member {
-    /// Whether the server answers the leader; `None` when that is not known.
+    /// Whether the server responds to the leader; `None` if unknown.
     pub fn answers(&self) -> Option<bool> {
-        self.silent_seconds.map(|seconds| seconds < SILENT_SECONDS)
+        self.silent_seconds.map(|seconds| seconds < UNRESPONSIVE_SECONDS)
     }
 }
 
 impl LogFacts {
-    /// The reason why nothing can be written; `None` when a majority answers a leader.
+    /// Why the cluster cannot accept writes; `None` when a leader has a quorum.
     pub fn unwritable(&self) -> Option<String> {
-        let of = |why: &str| Some(format!("nothing can be written: {why}"));
+        let of = |why: &str| Some(format!("the cluster cannot accept writes: {why}"));
         let answer = self.members.iter().filter(|member| member.voter).map(Member::answers);
         let Some(answer) = answer.collect::<Option<Vec<bool>>>().filter(|_| self.leader.is_some())
         else {
-            return of("no server that leads answers; is a majority of servers up?");
+            return of("no leader is reachable; check that a majority of the servers is running");
         };
         let (all, alive) = (answer.len(), answer.iter().filter(|answers| **answers).count());
         let majority = all / 2 + 1;
         if alive >= majority {
             return None;
         }
-        of(&format!("of {all} servers {alive} can be reached, and {majority} must"))
+        of(&format!("of {all} servers, {alive} can be reached; quorum requires {majority}"))
     }
 }
 
-/// How many more servers may be lost before nothing can be written; `None` when it is not known
-/// which servers answer.
+/// How many more server failures the cluster can tolerate without losing quorum; `None` if it is
+/// unknown which servers are reachable.
 pub fn losses_tolerated(members: &[Member]) -> Option<u64> {
     let voters = members.iter().filter(|member| member.voter);
     let answer = voters.map(|member| Some(member.answers()? && !member.impaired));
@@ -104,11 +104,11 @@ pub fn losses_tolerated(members: &[Member]) -> Option<u64> {
     Some((alive as u64).saturating_sub(all / 2 + 1))
 }
 
-/// The status of the cluster on one page.
+/// A summary of the cluster's status.
 ///
-/// `commit`, `state`, `reason`, `message`, `problems` and `warnings` describe the newest commit of
-/// the source, also a refused one. `running` is the commit that the cluster runs, whatever the
-/// state of the newest commit.
+/// `commit`, `state`, `reason`, `message`, `problems` and `warnings` describe the latest commit of
+/// the source, even if it was rejected. `running` is the applied commit, regardless of the state of
+/// the latest commit.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterStatus {
@@ -120,32 +120,32 @@ pub struct ClusterStatus {
     pub reason: String,
     /// The reason for the state, in one sentence.
     pub message: String,
-    /// The problems for which the commit was refused, all at once.
+    /// All problems for which the commit was rejected.
     pub problems: Vec<Problem>,
-    /// Warnings for the commit's author; a commit with warnings is still admitted.
+    /// Warnings for the commit's author. A commit with warnings is still accepted.
     pub warnings: Vec<Problem>,
-    /// The commit that the cluster runs; absent before the first commit.
+    /// The applied commit. Absent before the first commit.
     pub running: Option<CommitSummary>,
     /// The objects that need attention, whatever the state of the commits; workloads that are down
     /// come first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unhealthy: Vec<HealthLine>,
-    /// The number of objects of each kind: the objects that Git owns, the pods and the nodes.
+    /// The number of objects of each kind: objects managed by Git, pods and nodes.
     pub counts: BTreeMap<String, KindCount>,
     /// The nodes, by name.
     pub nodes: Vec<NodeSummary>,
     /// The sources that the cluster follows.
     pub sources: Vec<SourceSummary>,
-    /// The freezes that hold commits, or would hold the next commit, sorted by their end.
+    /// The freezes that block commits, or would block the next commit, sorted by end time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub freezes: Vec<FreezeSummary>,
     /// The revision of the View that the status was made from.
     pub revision: u64,
-    /// The state of the log and its servers.
+    /// The state of the Raft log and its servers.
     pub log: LogFacts,
 }
 
-/// One commit in a few words.
+/// A summary of one commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CommitSummary {
@@ -157,7 +157,7 @@ pub struct CommitSummary {
     pub subject: String,
     /// The author of the commit.
     pub author: String,
-    /// When the commit was admitted (RFC 3339).
+    /// When the commit was accepted (RFC 3339).
     pub admitted_at: Option<String>,
 }
 
@@ -171,7 +171,7 @@ pub struct KindCount {
     pub ready: u64,
 }
 
-/// One node in a few words.
+/// A summary of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeSummary {
@@ -179,31 +179,31 @@ pub struct NodeSummary {
     pub name: String,
     /// Whether the node is ready.
     pub ready: bool,
-    /// Whether the node takes new pods.
+    /// Whether new pods can be scheduled on the node.
     pub schedulable: bool,
     /// The pressure conditions that are true for the node, such as `DiskPressure`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pressure: Vec<String>,
-    /// How many pods are bound to the node and have not ended.
+    /// The number of non-terminated pods bound to the node.
     pub pods: u64,
-    /// The CPU that all pods together may request on the node, in thousandths of a core.
+    /// The node's allocatable CPU, in millicores.
     pub allocatable_cpu_milli: i64,
-    /// The CPU that the node's pods request, in thousandths of a core.
+    /// The CPU requested by the node's pods, in millicores.
     pub requested_cpu_milli: i64,
-    /// The memory that all pods together may request on the node, in bytes.
+    /// The node's allocatable memory, in bytes.
     pub allocatable_memory_bytes: i64,
     /// The memory that the node's pods request, in bytes.
     pub requested_memory_bytes: i64,
-    /// How many pods the node takes.
+    /// The maximum number of pods on the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allocatable_pods: Option<u64>,
-    /// The time at which the first pods leave the node, because it is lost or tainted (RFC 3339).
+    /// When the first pods will be evicted because the node is lost or tainted (RFC 3339).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pods_leave_at: Option<String>,
-    /// The seconds until the first pods leave the node.
+    /// Seconds until the first pods are evicted from the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pods_leave_in_seconds: Option<u64>,
-    /// How the node's pods reach other nodes, where a tunnel is in use or a node does not answer.
+    /// How the node's pods reach other nodes, if a tunnel is in use or a node is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<String>,
 }
@@ -218,28 +218,28 @@ pub struct SourceSummary {
     pub url: String,
     /// The followed branch, tag or commit: `branch main`, `tag v1` or `commit 1a2b3c4…`.
     pub reference: String,
-    /// The folder that is read; empty for the whole tree.
+    /// The directory that is read. Empty for the whole tree.
     pub path: String,
     /// The full id of the newest commit that was seen at the remote.
     pub observed_commit: Option<String>,
     /// When that commit was first seen (RFC 3339).
     pub last_fetch_at: Option<String>,
-    /// The conditions of the source: for example, whether the remote answers, and if not, why.
+    /// The conditions of the source, such as whether the remote is reachable and, if not, why.
     pub conditions: Vec<ConditionSummary>,
 }
 
-/// A freeze, which holds commits back until a time.
+/// A freeze, which blocks commits until a given time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FreezeSummary {
     /// The name of the Freeze.
     pub name: String,
-    /// When the freeze ends by itself (RFC 3339).
+    /// When the freeze expires (RFC 3339).
     pub until: String,
     /// The reason for the freeze.
     pub reason: String,
-    /// The parts of the cluster that the freeze is for: folders, files, `namespace shop`, `source
-    /// team`; the whole cluster when empty.
+    /// The scope of the freeze: directories, files, `namespace shop`, `source team`. Empty for the
+    /// whole cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub only: Vec<String>,
 }
@@ -265,8 +265,8 @@ pub struct ConditionSummary {
 }
 
 impl ClusterStatus {
-    /// As it is at a time: without the freezes that have ended by then and the workloads that are
-    /// only starting, and with the seconds until pods leave their nodes.
+    /// The status at the given time: omits expired freezes and workloads that are only starting,
+    /// and adds the seconds until pods are evicted.
     #[must_use]
     pub fn at(mut self, now: Timestamp) -> Self {
         let is_on = |freeze: &FreezeSummary| {
@@ -284,8 +284,8 @@ impl ClusterStatus {
     }
 }
 
-/// The status of the cluster. A View knows no time: [`ClusterStatus::at`] leaves out the freezes
-/// that have ended.
+/// The status of the cluster. A View has no clock, so [`ClusterStatus::at`] removes the expired
+/// freezes.
 pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
     let newest = newest_commit(view);
     let status = newest.map(|c| c.status.clone()).unwrap_or_default();
@@ -325,33 +325,33 @@ fn freezes(view: &View) -> Vec<FreezeSummary> {
     freezes.into_iter().map(|(_, summary)| summary).collect()
 }
 
-/// The commit that the cluster runs.
+/// The applied commit.
 pub(super) fn running(view: &View) -> Option<&Commit> {
     running_of(view, MAIN_SOURCE)
 }
 
-/// The commit of a source that the cluster runs.
+/// The applied commit of a source.
 pub(super) fn running_of<'a>(view: &'a View, source: &str) -> Option<&'a Commit> {
     view.commit_of(source, &view.head_of(source)?.commit)
 }
 
-/// The newest commit of the main source: the head, unless a later commit was refused, has failed or
-/// is held.
+/// The latest commit of the main source: the head, unless a later commit was rejected, has failed
+/// or is held.
 pub(super) fn newest_commit(view: &View) -> Option<&Commit> {
     refused_commit(view).or_else(|| running(view))
 }
 
-/// The newest commit that was seen at the main source, if the cluster does not run it: a refused,
-/// held or rolled back commit.
+/// The latest commit seen at the main source, if it is not applied: a rejected, held or rolled back
+/// commit.
 ///
-/// A refused commit is history once it is no longer the newest of the source: a later commit
-/// followed, or the refused commit was removed.
+/// A rejected commit is no longer reported once it is not the latest of the source, because a later
+/// commit followed or it was removed.
 pub(super) fn refused_commit(view: &View) -> Option<&Commit> {
     let main = view.get::<GitSource>("", MAIN_SOURCE)?;
     view.get::<Commit>("", main.status.observed_commit.as_deref()?).filter(|c| is_not_run(c))
 }
 
-/// Whether a commit was refused, is held by a freeze, or was rolled back because its rollout
+/// Whether a commit was rejected, is blocked by a freeze, or was rolled back because its rollout
 /// failed.
 pub(super) fn is_not_run(commit: &Commit) -> bool {
     let waits = matches!(commit.status.state, CommitState::Refused | CommitState::Held);

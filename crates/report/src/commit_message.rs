@@ -18,20 +18,21 @@ use super::{
     history::state_word,
 };
 
-/// Most lines in the body of a status commit. Thousands of objects may change between two status
+/// Maximum lines in the body of a status commit. Thousands of objects may change between two status
 /// commits; the tree shows all changes.
 const LINES_MAX: usize = 50;
-/// Most names in the subject of a status commit that has no lines.
+/// Maximum names in the subject of a status commit that has no lines.
 const NAMES_MAX: usize = 3;
-/// Most problems and warnings in a note; `commits/<sha>.yaml` on the status branch has all.
+/// Maximum problems and warnings in a note; `commits/<sha>.yaml` on the status branch lists all of
+/// them.
 const PROBLEMS_MAX: usize = 20;
 
 /// The message of the status commit that shows the changes after `since`.
 ///
-/// One line for each change of state (`shop/web 3/3 on 1a2b3c4, was 9f8e7d6`); with several lines,
-/// the subject says how many. The trailers are for machines. `Commit:` is the commit that the
-/// cluster runs, `Cluster:` the cluster that writes (another one may have begun the branch),
-/// `Index:` the revision that is shown, and `Term:` the term of the writer.
+/// One line per state change (`shop/web 3/3 on 1a2b3c4, was 9f8e7d6`); with several lines, the
+/// subject includes the count. The trailers are machine-readable. `Commit:` is the applied commit,
+/// `Cluster:` the writing cluster (another one may have created the branch), `Index:` the revision
+/// shown, and `Term:` the writer's term.
 pub fn status_commit_message(view: &View, since: Revision, term: u64) -> String {
     let changes = (since > Revision(0)).then(|| view.changes_since(since)).flatten();
     let (lines, subjects) = match changes {
@@ -65,14 +66,14 @@ pub fn status_commit_message(view: &View, since: Revision, term: u64) -> String 
 fn quiet(view: &View, subjects: &BTreeSet<String>) -> String {
     let named: Vec<&str> = subjects.iter().take(NAMES_MAX).map(String::as_str).collect();
     match (named.as_slice(), subjects.len().saturating_sub(NAMES_MAX), view.head()) {
-        ([], _, Some(head)) => format!("the cluster on {}", head.commit.short()),
-        ([], _, None) => "the cluster before its first commit".to_owned(),
-        (named, 0, _) => format!("details of {}", named.join(", ")),
-        (named, more, _) => format!("details of {} and {more} more", named.join(", ")),
+        ([], _, Some(head)) => format!("cluster status at {}", head.commit.short()),
+        ([], _, None) => "cluster status before the first commit".to_owned(),
+        (named, 0, _) => format!("update status of {}", named.join(", ")),
+        (named, more, _) => format!("update status of {} and {more} more", named.join(", ")),
     }
 }
 
-/// The objects and nodes whose files the changes touch, by the names that people use.
+/// The display names of the objects and nodes whose files the changes affect.
 fn subjects(view: &View, changes: &[&Change]) -> BTreeSet<String> {
     let name = |subject: Subject| match subject {
         Subject::Object(key) if key.is::<Deployment>() => {
@@ -87,19 +88,23 @@ fn subjects(view: &View, changes: &[&Change]) -> BTreeSet<String> {
 }
 
 /// An object before the first and after the last of some changes.
-type Span<'a> = (Option<&'a Object>, Option<&'a Object>);
+#[derive(Clone, Copy)]
+struct Span<'a> {
+    old: Option<&'a Object>,
+    new: Option<&'a Object>,
+}
 
 fn spans<'a>(changes: &[&'a Change]) -> BTreeMap<&'a Key, Span<'a>> {
     let mut spans: BTreeMap<&Key, Span<'_>> = BTreeMap::new();
     for change in changes {
-        let span = spans.entry(&change.key).or_insert((change.old.as_ref(), None));
-        span.1 = change.new.as_ref();
+        let span = spans.entry(&change.key).or_insert(Span { old: change.old.as_ref(), new: None });
+        span.new = change.new.as_ref();
     }
     spans
 }
 
-/// In this order: commits that have ended and sources, workloads, failing pods, commits under way,
-/// nodes, the endpoints of Services, and other objects.
+/// In this order: finished commits and sources, workloads, failing pods, commits in progress,
+/// nodes, Service endpoints, and other objects.
 fn lines(view: &View, spans: &BTreeMap<&Key, Span<'_>>) -> Vec<String> {
     let mut ranked: Vec<(u8, String)> = Vec::new();
     for (key, span) in spans {
@@ -108,7 +113,7 @@ fn lines(view: &View, spans: &BTreeMap<&Key, Span<'_>>) -> Vec<String> {
         } else if key.is::<Node>() {
             node_line(key, *span).map(|text| (4, text))
         } else if key.is::<EndpointSlice>() {
-            answers_line(*span).map(|text| (5, text))
+            endpoints_line(*span).map(|text| (5, text))
         } else if key.is::<GitSource>() {
             source_line(*span).map(|text| (0, text))
         } else if is_workload(key) {
@@ -124,7 +129,7 @@ fn lines(view: &View, spans: &BTreeMap<&Key, Span<'_>>) -> Vec<String> {
 }
 
 /// `b98d0ed degraded (ProgressDeadlineExceeded): “web: V=2”`
-fn commit_line(key: &Key, (old, new): Span<'_>) -> Option<(u8, String)> {
+fn commit_line(key: &Key, Span { old, new }: Span<'_>) -> Option<(u8, String)> {
     let state = |object: Option<&Object>| Some(object?.view::<Commit>()?.status.state);
     let commit: &Commit = new?.view()?;
     let (before, after) = (state(old), commit.status.state);
@@ -153,9 +158,9 @@ fn revert_ended(old: Option<&Commit>, new: &Commit) -> Option<String> {
         state if was == Some(state) => None,
         RevertState::Due => None,
         RevertState::Pushed => Some(format!("rolled back by {by}")),
-        RevertState::Proposed => Some(format!("held, its revert {by} is only proposed")),
+        RevertState::Proposed => Some(format!("held, revert {by} is proposed but not merged")),
         RevertState::Held => Some("held".to_owned()),
-        RevertState::Overtaken => Some(format!("overtaken by {by}")),
+        RevertState::Overtaken => Some(format!("superseded by {by}")),
     }
 }
 
@@ -168,8 +173,9 @@ pub(super) fn reason_beside(state: CommitState, reason: &str) -> String {
     }
 }
 
-/// `source main: …` with the reason when a source stops answering, or `source main answers again`.
-fn source_line((old, new): Span<'_>) -> Option<String> {
+/// `source main: …` with the reason when a source becomes unreachable, or `source main is reachable
+/// again`.
+fn source_line(Span { old, new }: Span<'_>) -> Option<String> {
     let condition_of = |object: Option<&Object>| {
         let source = object?.view::<GitSource>()?;
         // The commits of a source have lines of their own.
@@ -182,29 +188,29 @@ fn source_line((old, new): Span<'_>) -> Option<String> {
         (before, Some(after)) if before.as_ref() != Some(&after) => {
             Some(format!("source {name}: {}: {}", after.0, after.1))
         }
-        (Some(_), None) => Some(format!("source {name} answers again")),
+        (Some(_), None) => Some(format!("source {name} is reachable again")),
         _ => None,
     }
 }
 
-/// `Service shop/web answered by 2 pods, was 3`
-fn answers_line((old, new): Span<'_>) -> Option<String> {
+/// `Service shop/web served by 2 pods, was 3`
+fn endpoints_line(Span { old, new }: Span<'_>) -> Option<String> {
     let service = service_of(new?)?;
     let count =
         |o: Option<&Object>| ready_addresses(o.and_then(|o| o.view::<EndpointSlice>()).into_iter());
     let (before, after) = (count(old), count(new));
     let was = old.map(|_| format!(", was {before}")).unwrap_or_default();
     let pods = match after {
-        0 => "by nobody".to_owned(),
+        0 => "by no pods".to_owned(),
         1 => "by 1 pod".to_owned(),
         n => format!("by {n} pods"),
     };
-    (before != after).then(|| format!("{service} answered {pods}{was}"))
+    (before != after).then(|| format!("{service} served {pods}{was}"))
 }
 
 /// `shop/web: pod web-5d7f-abcde CrashLoopBackOff (exit code 101)` when a pod begins to fail, fails
 /// in another way, restarts or recovers; the pods of a successful rollout have no lines.
-fn pod_line(view: &View, (old, new): Span<'_>) -> Option<String> {
+fn pod_line(view: &View, Span { old, new }: Span<'_>) -> Option<String> {
     let new = new.filter(|o| !o.is_terminating())?;
     let after = new.view::<Pod>()?;
     let (word, message) = lasting_state(after);
@@ -229,14 +235,14 @@ fn pod_line(view: &View, (old, new): Span<'_>) -> Option<String> {
         return is_new.then(|| format!("{pod} {word}{why}{often}"));
     }
     match word.as_str() {
-        "Running" if was_ill => Some(format!("{pod} runs{often}")),
+        "Running" if was_ill => Some(format!("{pod} is running{often}")),
         "Running" if more => Some(format!("{pod} Running{often}")),
         _ => None,
     }
 }
 
-/// Whether a pod needs help: its state does not pass by itself, or it waits for a node and has a
-/// message that says why.
+/// Whether a pod needs attention: its state is not transient, or it is unscheduled and has a
+/// message that explains why.
 fn is_ill(word: &str, message: &str) -> bool {
     let on_its_way =
         ["Pending", "ContainerCreating", "PodInitializing", "Running", "Succeeded", "Completed"];
@@ -245,7 +251,7 @@ fn is_ill(word: &str, message: &str) -> bool {
 }
 
 /// `shop/web 3/3 on 1a2b3c4, was 9f8e7d6`; `None` for a workload that another object controls.
-fn workload_line(view: &View, key: &Key, (old, new): Span<'_>) -> Option<String> {
+fn workload_line(view: &View, key: &Key, Span { old, new }: Span<'_>) -> Option<String> {
     let name = match key.is::<Deployment>() {
         true => format!("{}/{}", key.namespace, key.name),
         false => format!("{}/{} ({})", key.namespace, key.name, key.kind.kind),
@@ -253,7 +259,7 @@ fn workload_line(view: &View, key: &Key, (old, new): Span<'_>) -> Option<String>
     let controlled = |o: &Object| o.controller_uid().is_some();
     let Some(new) = new else {
         let gone = old.is_some_and(|o| !controlled(o) && had_commit(o));
-        return gone.then(|| format!("{name} gone"));
+        return gone.then(|| format!("{name} deleted"));
     };
     if controller(view, new).is_some() || controlled(new) {
         return None;
@@ -295,29 +301,29 @@ fn had_commit(object: &Object) -> bool {
     object.annotation("mainstay.io/commit").is_some()
 }
 
-fn node_line(key: &Key, (old, new): Span<'_>) -> Option<String> {
-    // Nodes of servers alone are there for clients of Kubernetes.
+fn node_line(key: &Key, Span { old, new }: Span<'_>) -> Option<String> {
+    // Node objects of server-only hosts exist only for Kubernetes clients.
     let runs_pods = |o: &&Object| o.view::<Node>().is_some_and(state::has_agent);
     let word = |o: Option<&Object>| o.filter(runs_pods).map(|o| health::of_status(o).reason);
     match (word(old), word(new)) {
         (before, Some(after)) if before.as_ref() != Some(&after) => {
             Some(format!("node {} {}", key.name, after.to_lowercase()))
         }
-        (Some(_), None) => Some(format!("node {} gone", key.name)),
+        (Some(_), None) => Some(format!("node {} deleted", key.name)),
         _ => None,
     }
 }
 
 /// A line for an object that Git owns and that has no replicas, when the object is created, changed
 /// by a commit, or deleted.
-fn other_line(key: &Key, (old, new): Span<'_>) -> Option<String> {
+fn other_line(key: &Key, Span { old, new }: Span<'_>) -> Option<String> {
     let commit = |o: Option<&Object>| o?.annotation("mainstay.io/commit").map(str::to_owned);
     let (before, after) = (commit(old), commit(new));
     if before == after {
         return None;
     }
     Some(match (&after, &before) {
-        (None, _) => format!("{key} gone"),
+        (None, _) => format!("{key} deleted"),
         (Some(on), None) => format!("{key} on {}", short(on)),
         (Some(on), Some(was)) => format!("{key} on {}, was {}", short(on), short(was)),
     })
@@ -327,7 +333,7 @@ fn other_line(key: &Key, (old, new): Span<'_>) -> Option<String> {
 /// lines.
 pub fn note(view: &View, commit: &CommitId) -> String {
     let Some(found) = view.get::<Commit>("", commit.as_str()) else {
-        return format!("The cluster does not know {}.\n", commit.short());
+        return format!("Commit {} is unknown to the cluster.\n", commit.short());
     };
     let status = &found.status;
     let mut text = state_word(status.state).to_owned();

@@ -12,8 +12,8 @@ use super::{
     samples::tally,
 };
 
-/// The namespace that sources are reported in: sources have no namespace, and the dashboards ask
-/// for one.
+/// The namespace that sources are reported in: sources have no namespace, but the dashboards
+/// require one.
 const NAMESPACE: &str = "mainstay";
 /// Argo CD's name of the cluster that it runs in.
 const SERVER: &str = "https://kubernetes.default.svc";
@@ -26,12 +26,12 @@ struct SourceState<'a> {
     spec: &'a GitSourceSpec,
     /// The newest commit that was seen at the remote.
     observed: Option<&'a str>,
-    /// The commit that the cluster runs.
+    /// The applied commit.
     head: Option<&'a CommitId>,
-    /// Whether the remote answers.
+    /// Whether the remote is reachable.
     answers: bool,
     health: Health,
-    /// Whether a freeze holds the newest commit of the source.
+    /// Whether a freeze blocks the latest commit of the source.
     is_held: bool,
 }
 
@@ -127,8 +127,8 @@ pub fn flux(view: &View) -> Vec<Sample> {
     out
 }
 
-/// The newest commit of the source must run and be healthy; a commit that a freeze holds is no
-/// failure.
+/// The latest commit of the source must be applied and healthy; a commit blocked by a freeze is not
+/// a failure.
 fn ready(source: &SourceState<'_>) -> &'static str {
     match source.health {
         Health::Progressing | Health::Missing => "Unknown",
@@ -141,8 +141,8 @@ fn main_tally(view: &View) -> CommitTally {
     tally(view.commits_of(MAIN_SOURCE).map(|(.., commit)| commit))
 }
 
-/// The durations of the main source's commits, from first seen to their end: the sum in seconds,
-/// and the spread.
+/// The durations of the main source's commits, from first seen to finished: the sum in seconds, and
+/// the distribution.
 fn spread(tally: &CommitTally) -> (f64, Spread) {
     let mut count = 0;
     let below = |(bound, within): (&f64, &u64)| {

@@ -12,7 +12,7 @@ use state::View;
 
 use super::why::{WhyStep, name, origin, step};
 
-/// The end of a connection that a user asks about.
+/// The destination of the connection to explain.
 #[derive(Clone, Copy, Debug)]
 pub struct Target<'a> {
     /// A pod, or a workload of which one pod is taken.
@@ -23,8 +23,8 @@ pub struct Target<'a> {
     pub protocol: &'a str,
 }
 
-/// The NetworkPolicies that stand between two objects, each with the line of its file. `None` when
-/// one of the objects has no pod.
+/// The NetworkPolicies that block traffic between two objects, each with its file and line. `None`
+/// if either object has no pod.
 pub fn why_connection(view: &View, from: &Object, target: Target<'_>) -> Option<Vec<WhyStep>> {
     let pod = |object: &Object| pods_of(view, object).into_iter().next().cloned();
     let (from, to) = (pod(from)?, pod(target.object)?);
@@ -35,17 +35,17 @@ pub fn why_connection(view: &View, from: &Object, target: Target<'_>) -> Option<
         protocol: target.protocol,
     };
     let port = target.port.map_or_else(|| "any port".to_owned(), |port| format!("port {port}"));
-    let what = format!("{} to {} at {port} ({})", name(&from), name(&to), target.protocol);
+    let what = format!("{} to {} on {port} ({})", name(&from), name(&to), target.protocol);
     let apart = [&from, &to]
         .into_iter()
         .find(|pod| pod.view::<Pod>().is_none_or(|pod| network::addresses(pod).is_empty()));
     let refusals = refusals(view, connection);
     if let Some(pod) = apart {
-        let says = "has no address of its own: NetworkPolicies do not speak of it";
+        let says = "has no IP address of its own, so NetworkPolicies do not apply to it";
         return Some(vec![step("Pod", name(pod), says)]);
     }
     if refusals.is_empty() {
-        return Some(vec![step("connection", what, "no NetworkPolicy refuses it")]);
+        return Some(vec![step("connection", what, "not denied by any NetworkPolicy")]);
     }
     let mut steps = vec![step("connection", what, "refused")];
     for (direction, policy) in refusals {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use state::{DesiredObject, Origin, View};
 
-/// The annotations that the cluster writes when it binds a claim to a volume.
+/// The annotations that the cluster writes when it binds a PVC to a volume.
 const BINDING: [&str; 2] =
     ["pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller"];
 
@@ -17,14 +17,14 @@ const BINDING: [&str; 2] =
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PlanReport {
-    /// The full id of the commit that the cluster runs.
+    /// The full ID of the applied commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<String>,
     /// The full id of the commit that the plan is for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// The problems for which the commit would be refused. If there are any, none of the changes
-    /// below would happen.
+    /// The problems for which the commit would be rejected. If there are any, none of the changes
+    /// below would be applied.
     pub problems: Vec<Problem>,
     /// Warnings for the commit's author.
     pub warnings: Vec<Problem>,
@@ -42,16 +42,17 @@ pub struct PlanReport {
     /// The pods among `restarts` that would be deleted with their workload.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deleted_pods: Vec<String>,
-    /// The claims that StatefulSets would create with new, empty volumes, as `namespace/name`.
+    /// The PVCs that StatefulSets would create with new, empty volumes, as `namespace/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub empty_claims: Vec<String>,
-    /// The claims of deleted StatefulSets that would stay with their data, as `namespace/name`.
+    /// The PVCs of deleted StatefulSets that would be retained with their data, as
+    /// `namespace/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retained_claims: Vec<String>,
     /// The nodes that new pods would run on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub placed: Vec<PlacedPods>,
-    /// New pods that no node has room for, or that a policy refuses.
+    /// New pods that fit on no node, or that a policy rejects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unplaced: Vec<UnplacedPods>,
 }
@@ -108,7 +109,7 @@ pub struct UnplacedPods {
     pub object: ObjectLine,
     /// How many new pods of the workload would not run.
     pub pods: u64,
-    /// The reason, in the words of the scheduler or of the policy.
+    /// The reason, as reported by the scheduler or the policy.
     pub reason: String,
 }
 
@@ -118,7 +119,7 @@ pub struct UnplacedPods {
 pub struct ObjectLine {
     /// The object, for example `Deployment shop/web`.
     pub object: String,
-    /// The file that holds the object.
+    /// The file that defines the object.
     pub file: String,
     /// The line of the object in that file, from 1.
     pub line: u32,
@@ -207,7 +208,7 @@ fn one(view: &View, desired: &DesiredObject, report: &mut PlanReport) {
     let (key, origin) = (desired.object.key(), &desired.origin);
     let object = line(key, &origin.file, origin.line);
     let Some(live) = view.object(key) else {
-        // An object that has done its work and is gone is not created again.
+        // An object that completed and was deleted is not recreated.
         let is_done = |was: &Origin| was.ended.is_some() && was.has_same_manifest(origin);
         if !view.origin(key).is_some_and(is_done) {
             report.added.push(object);
@@ -279,7 +280,7 @@ fn conceal(change: &mut FieldChange) {
     }
 }
 
-/// Hides ciphertext too: a reader learns nothing from it, and could take it for plain text.
+/// Also hides ciphertext: it is meaningless to a reader and could be mistaken for plaintext.
 fn seal(change: &mut FieldChange) {
     for value in [&mut change.old, &mut change.new].into_iter().flatten() {
         if Seal::is_in(value.to_string().as_bytes()) {

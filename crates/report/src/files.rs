@@ -52,8 +52,8 @@ pub struct ObjectFile {
     pub namespace: String,
     /// The name of the object.
     pub name: String,
-    /// The full id of the commit that last changed the object; absent when Git does not own the
-    /// object.
+    /// The full ID of the commit that last changed the object. Absent if the object is not managed
+    /// by Git.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     /// The file and line of the object in that commit (`apps/web.yaml:14`).
@@ -67,7 +67,7 @@ pub struct ObjectFile {
     /// How many replicas of the object are ready, for kinds that have replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<KindCount>,
-    /// The conditions of the object; absent for pods, whose `state` says enough.
+    /// The conditions of the object. Absent for pods, whose `state` is sufficient.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<ConditionSummary>,
     /// The addresses and ports of a Service; absent for other kinds.
@@ -89,7 +89,7 @@ impl ObjectFile {
     }
 }
 
-/// One pod in a few words.
+/// A summary of one pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodLine {
@@ -121,7 +121,7 @@ pub struct ServiceLine {
     /// The addresses of the Service outside the cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub external_ips: Vec<String>,
-    /// How many addresses of pods are ready to answer for the Service.
+    /// The number of ready endpoints of the Service.
     pub ready_endpoints: u64,
 }
 
@@ -183,15 +183,15 @@ pub struct CommitFile {
     pub message: String,
     /// When the commit reached each stage.
     pub timings: TimingLines,
-    /// How many objects the commit changed against the commit before.
+    /// How many objects the commit changed relative to the previous commit.
     pub changes: CommitChanges,
-    /// How many objects of each kind the commit holds.
+    /// The number of objects of each kind in the commit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub counts: BTreeMap<String, u64>,
-    /// The problems for which the commit was refused.
+    /// The problems for which the commit was rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
-    /// Warnings for the commit's author; a commit with warnings is still admitted.
+    /// Warnings for the commit's author. A commit with warnings is still accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Problem>,
 }
@@ -200,29 +200,30 @@ pub struct CommitFile {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TimingLines {
-    /// When the commit was made.
+    /// When the commit was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub committed: Option<String>,
     /// When the commit was first seen at the remote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<String>,
-    /// When the commit was admitted.
+    /// When the commit was accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admitted: Option<String>,
     /// When the commit was healthy for the first time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub healthy: Option<String>,
-    /// When the commit missed its deadline or was refused.
+    /// When the commit missed its deadline or was rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
 }
 
-/// The files of the status branch that the changes after `since` touch; the whole tree when `since`
-/// is zero, the history no longer reaches back that far, or the first commit runs since then. The
-/// cost grows with the number of touched files, and includes the front page with its drawing.
+/// The files of the status branch affected by the changes after `since`. Returns the whole tree if
+/// `since` is zero, the history no longer reaches back that far, or the first commit was applied
+/// since then. The cost grows with the number of affected files, and includes the front page with
+/// its drawing.
 ///
-/// Before its first commit, a cluster deletes no file: those of an earlier cluster say which nodes
-/// and addresses that commit gets back.
+/// A cluster deletes no files before its first commit: the files of an earlier cluster record which
+/// nodes and addresses that commit restores.
 pub fn status_branch(view: &View, since: Revision) -> StatusFiles {
     let changes = (since > Revision(0)).then(|| view.changes_since(since)).flatten();
     let changes: Option<Vec<&Change>> = changes.map(Iterator::collect);
@@ -248,7 +249,7 @@ pub fn status_branch(view: &View, since: Revision) -> StatusFiles {
     StatusFiles { whole, files }
 }
 
-/// Whether with this change the cluster runs its first commit.
+/// Whether this change applies the cluster's first commit.
 fn begins(change: &Change) -> bool {
     let admitted = |object: &Option<Object>| {
         let source = object.as_ref().and_then(Object::view::<GitSource>);
@@ -272,8 +273,8 @@ pub(super) fn unexported(view: &View) -> u64 {
     }
 }
 
-/// Whether a file of the branch holds facts that a rebuilt cluster needs: the file of a node or of
-/// a Service.
+/// Whether a file on the branch contains data that a rebuilt cluster needs: the file of a node or a
+/// Service.
 pub fn is_remembered(path: &str) -> bool {
     let mut parts = path.split('/');
     match parts.next() {
@@ -327,7 +328,9 @@ impl Subject {
 /// The status files hold only text, numbers and lists, so they always serialize.
 fn yaml<T: Serialize>(value: &T) -> Vec<u8> {
     serde_yaml::to_string(value)
-        .unwrap_or_else(|e| panic!("a status file holds only plain values, and yet: {e}"))
+        .unwrap_or_else(|e| {
+            panic!("cannot serialize a status file, which should contain only plain values: {e}")
+        })
         .into_bytes()
 }
 
@@ -413,7 +416,7 @@ fn is_run_noted(view: &View, change: &Change) -> bool {
 /// The object at the top of the chain of owners; the object itself when no object of the view
 /// controls it.
 pub(super) fn root<'a>(view: &'a View, object: &'a Object) -> &'a Key {
-    /// Deployment, ReplicaSet and Pod are three; a chain longer than this limit is a circle.
+    /// Deployment, ReplicaSet and Pod make three levels; a chain longer than this limit is a cycle.
     const OWNERS_MAX: usize = 8;
     let chain = std::iter::successors(Some(object), |o| controller(view, o)).take(OWNERS_MAX);
     chain.last().map_or(object.key(), Object::key)
@@ -440,8 +443,8 @@ fn had_file(object: &Object) -> bool {
     object.annotation("mainstay.io/commit").is_some() && object.controller_uid().is_none()
 }
 
-/// The state of one object, as its file shows it. Holds nothing of an object's data, so nothing of
-/// a Secret.
+/// The state of one object, as its file shows it. Contains none of the object's data, and therefore
+/// no Secret values.
 pub fn object_file(view: &View, object: &Object) -> ObjectFile {
     let (key, health) = (object.key(), health::of(view, object));
     let origin = view.origin(key);

@@ -171,7 +171,7 @@ fn ingress_that_denies_requests_reports_the_reason() {
     };
     expect![[r#"
         [
-            "Ingress shop/shop: AccessDenied: metadata.annotations[nginx.org/basic-auth-secret]: may restrict access and is not implemented, so all requests are denied: correct or remove it, or list it in the annotation mainstay.io/ignore-annotations to serve them without it",
+            "Ingress shop/shop: AccessDenied: metadata.annotations[nginx.org/basic-auth-secret]: may restrict access and is not implemented, so all requests are denied; fix or remove it, or list it in the mainstay.io/ignore-annotations annotation to serve requests without it",
         ]
     "#]].assert_debug_eq(&faults(&cluster, 0));
     assert!(is_listed(&cluster, "shop/shop denies requests"));
@@ -189,7 +189,7 @@ fn ingress_that_denies_requests_reports_the_reason() {
     cluster.put(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata }));
     expect![[r#"
         [
-            "Ingress lab/shop: HostReserved: shop.example is reserved for other namespaces: an administrator can add it to the annotation mainstay.io/reserved-hosts of Namespace lab",
+            "Ingress lab/shop: HostReserved: shop.example is reserved for other namespaces; an administrator can add it to the mainstay.io/reserved-hosts annotation of Namespace lab",
         ]
     "#]].assert_debug_eq(&faults(&cluster, 0));
     assert!(!is_listed(&cluster, "and several do"));
@@ -205,7 +205,7 @@ fn ingress_backend_in_another_namespace_needs_a_reference_grant() {
     cluster.put(&object("networking.k8s.io/v1", "Ingress", "site", spec, json!({})));
     let faults = faults(&cluster, 0).join("\n");
     assert!(
-        faults.contains("RefNotPermitted: Service alias leads to Service bank/web"),
+        faults.contains("RefNotPermitted: Service alias points to Service bank/web"),
         "{faults}"
     );
 }
@@ -231,7 +231,7 @@ fn an_auth_url_names_its_missing_service() {
         "http://auht.shop.svc.cluster.local/check".into();
     cluster.put(&ingress);
     let faults = faults(&cluster, 0).join("\n");
-    assert!(faults.contains("Service shop/auht of auth-url does not exist"), "{faults}");
+    assert!(faults.contains("Service shop/auht in auth-url does not exist"), "{faults}");
 }
 
 /// The Service `kubernetes` is like this.
@@ -244,7 +244,7 @@ fn service_without_a_selector_uses_endpoint_slices_with_its_name_label() {
     cluster.put(&object("v1", "Service", "outside", spec, json!({})));
     expect![[r#"
         [
-            "Service shop/api: NoEndpoints: it has no selector, and no EndpointSlice gives it a ready address",
+            "Service shop/api: NoEndpoints: it has no selector, and no EndpointSlice provides a ready address",
         ]
     "#]].assert_debug_eq(&faults(&cluster, 0));
     cluster.put(&json!({
@@ -271,7 +271,7 @@ fn node_under_pressure_is_reported_and_stays_ready() {
     let conditions = node["status"]["conditions"].as_array_mut().unwrap();
     conditions.push(json!({ "type": "DiskPressure", "status": "True" }));
     cluster.put(&node);
-    let line = "Node n1: DiskPressure: the node is low on disk space and evicts pods";
+    let line = "Node n1: DiskPressure: the node is low on disk space and is evicting pods";
     assert_eq!(faults(&cluster, 0), [line]);
     let status = status(cluster.state.view(), LogFacts::default());
     assert_eq!(status.nodes[0].pressure, ["DiskPressure"]);
@@ -382,8 +382,8 @@ fn plan_distinguishes_deleted_pods_from_replaced_ones() {
     expect![[r#"
         pods that would be replaced: shop/web-1
         pods that would be deleted: shop/db-0
-        claims that would be new and empty: shop/data-pg-0
-        claims that would stay with their data, without a StatefulSet: shop/data-db-0
+        PVCs that would be created empty: shop/data-pg-0
+        PVCs that would be retained with their data, without a StatefulSet: shop/data-db-0
     "#]]
     .assert_eq(plan_text(&report).split_once('\n').unwrap().1);
 }
@@ -402,5 +402,7 @@ fn a_claim_whose_deletion_waits_for_its_pod_is_a_warning() {
     let delete = Op::Delete { key, uid: String::new(), grace_seconds: None };
     cluster.run(Command::Write(vec![delete]));
     let warnings = rollbacks::warnings(cluster.state.view());
-    assert!(warnings[0].message.starts_with("PersistentVolumeClaim shop/data is deleted when"));
+    assert!(
+        warnings[0].message.starts_with("PersistentVolumeClaim shop/data will be deleted when")
+    );
 }

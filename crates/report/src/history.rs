@@ -21,7 +21,7 @@ pub struct CommitLine {
     pub commit: String,
     /// The state of the commit.
     pub state: CommitState,
-    /// Whether this is the commit of its source that the cluster runs.
+    /// Whether this is the applied commit of its source.
     pub running: bool,
     /// The reason for the state, in one word.
     pub reason: String,
@@ -31,17 +31,17 @@ pub struct CommitLine {
     pub author: String,
     /// The first line of the commit's message.
     pub subject: String,
-    /// How many objects the commit changed against the commit before.
+    /// How many objects the commit changed relative to the previous commit.
     pub changes: CommitChanges,
     /// When the commit was first seen at the remote (RFC 3339).
     pub seen_at: Option<String>,
-    /// When the commit was admitted (RFC 3339).
+    /// When the commit was accepted (RFC 3339).
     pub admitted_at: Option<String>,
-    /// How long the commit took from its admission until it was healthy, in milliseconds.
+    /// Time from acceptance until the commit was healthy, in milliseconds.
     pub healthy_after_ms: Option<i64>,
-    /// The problems for which the commit was refused.
+    /// The problems for which the commit was rejected.
     pub problems: Vec<Problem>,
-    /// Warnings for the commit's author; a commit with warnings is still admitted.
+    /// Warnings for the commit's author. A commit with warnings is still accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Problem>,
     /// The author's e-mail address.
@@ -53,7 +53,7 @@ pub struct CommitLine {
     /// The full ids of the commit's parents.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parents: Vec<String>,
-    /// The steps of the commit, from its author to a healthy cluster.
+    /// The stages of the commit, from creation to a healthy cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<CommitStep>,
     /// The failure of the rollout, after which the cluster returned to an earlier commit.

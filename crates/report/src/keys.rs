@@ -1,38 +1,39 @@
-//! The keys of the cluster, and how far their replacement is.
+//! The cluster's keys, and the progress of their rotation.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The cluster's CA, and the state of its replacement.
+/// The cluster's CA, and the state of its rotation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KeysReport {
     /// The hash of the CA that signs certificates.
     pub ca: String,
-    /// The end of that CA's certificate.
+    /// When the CA's certificate expires.
     pub ca_until: String,
     /// The hashes of all accepted CAs.
     pub accepted: Vec<String>,
-    /// The number of keys whose tokens of service accounts are valid.
+    /// The number of keys accepted for service account tokens.
     pub token_keys: usize,
-    /// The replacement that is under way.
+    /// The rotation in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacement: Option<ReplacementReport>,
 }
 
-/// The state of a replacement of the cluster's keys.
+/// The state of a key rotation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ReplacementReport {
-    /// The present step: `accept`, `renew` or `show`.
+    /// The current step: `accept`, `renew` or `show`.
     pub step: String,
-    /// The time at which the step began.
+    /// When the step started.
     pub since: String,
-    /// The time until which servers show certificates of the old CA.
+    /// The time until which servers present certificates from the old CA.
     pub keep_until: String,
     /// What the step waits for, and what to do about it.
     pub waits_for: Vec<String>,
-    /// People who still come with a certificate of the old CA, since the new one signs.
+    /// Users who have connected with a certificate from the old CA since the new CA started
+    /// signing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub latecomers: Vec<String>,
 }
@@ -40,27 +41,30 @@ pub struct ReplacementReport {
 /// The text of `mainstay keys`.
 pub fn keys_text(report: &KeysReport) -> String {
     let KeysReport { ca, ca_until, .. } = report;
-    let mut text = format!("CA {ca}, until {ca_until}\n");
+    let mut text = format!("CA {ca}, valid until {ca_until}\n");
     let Some(replacement) = &report.replacement else { return text };
     let ReplacementReport { step, since, keep_until, waits_for, latecomers } = replacement;
     let what = match step.as_str() {
-        "accept" => "1 of 3: all machines learn to accept the new CA",
-        "renew" => "2 of 3: the new keys sign, and nodes renew their certificates",
-        _ => "3 of 3: servers renew their certificates",
+        "accept" => "1 of 3: distributing the new CA to all hosts",
+        "renew" => "2 of 3: signing with the new keys and renewing node certificates",
+        _ => "3 of 3: renewing server certificates",
     };
-    text += &format!("the keys are replaced, step {what}, since {since}\n");
-    waits_for.iter().for_each(|one| text += &format!("  waits: {one}\n"));
+    text += &format!("key rotation in progress, step {what}, since {since}\n");
+    waits_for.iter().for_each(|one| text += &format!("  waiting: {one}\n"));
     if !latecomers.is_empty() {
-        text += &format!("  came with a certificate of the old CA: {}\n", latecomers.join(", "));
+        text += &format!(
+            "  users still connecting with a certificate from the old CA: {}\n",
+            latecomers.join(", ")
+        );
     }
     if step != "show" {
         text += &format!(
-            "the old CA counts until {keep_until}: give people new kubeconfigs until then, or end \
-             it earlier with `mainstay keys finish`\n"
+            "the old CA remains valid until {keep_until}; issue new kubeconfigs to users before then, or retire \
+             it early with `mainstay keys finish`\n"
         );
     }
-    text + "nodes will reject a cluster restored from an earlier backup: run `mainstay backup` now \
-            and when the replacement has ended\n"
+    text + "nodes will reject a cluster restored from an earlier backup; run `mainstay backup` now and again after \
+         the rotation completes\n"
 }
 
 #[cfg(test)]
@@ -74,7 +78,7 @@ mod tests {
             ca_until: "2036-01-01T00:00:00Z".into(),
             ..KeysReport::default()
         };
-        assert_eq!(keys_text(&idle), "CA sha256:1f, until 2036-01-01T00:00:00Z\n");
+        assert_eq!(keys_text(&idle), "CA sha256:1f, valid until 2036-01-01T00:00:00Z\n");
         let replacement = ReplacementReport {
             step: "renew".into(),
             waits_for: vec!["node n1 renews its certificate".into()],
@@ -84,7 +88,7 @@ mod tests {
         let text =
             keys_text(&KeysReport { replacement: Some(replacement.clone()), ..idle.clone() });
         assert!(
-            text.contains("step 2 of 3") && text.contains("\n  waits: node n1 renews"),
+            text.contains("step 2 of 3") && text.contains("\n  waiting: node n1 renews"),
             "{text}"
         );
         assert!(

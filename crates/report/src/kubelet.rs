@@ -14,7 +14,7 @@ const INTERFACE: &[&str] = &["id", "image", "interface", "name", "namespace", "p
 const DEVICE: &[&str] = &["container", "device", "id", "image", "name", "namespace", "pod"];
 const MACHINE: &[&str] = &["boot_id", "machine_id", "system_uuid"];
 
-/// The labels by which the kubelet names the volume of a claim.
+/// The labels by which the kubelet identifies the volume of a PVC.
 const CLAIM: &[&str] = &["namespace", "persistentvolumeclaim"];
 
 /// The metrics at `/metrics`, beside the agent's own metrics.
@@ -25,20 +25,26 @@ pub const KUBELET: &[Metric] = &[
         Gauge,
         "kubelet_running_containers",
         &["container_state"],
-        "Containers of pods, in containers",
+        "Pod containers, in containers",
     ),
-    of(Kubelet, Gauge, "kubelet_running_pods", &[], "Pods that run, in pods"),
+    of(Kubelet, Gauge, "kubelet_running_pods", &[], "Running pods, in pods"),
     of(Kubelet, Gauge, "kubelet_volume_stats_available_bytes", CLAIM, "Free space, in bytes"),
     of(
         Kubelet,
         Gauge,
         "kubelet_volume_stats_capacity_bytes",
         CLAIM,
-        "Size of the claim where the node holds it to its size, else of the disk, in bytes",
+        "Size of the PVC if the node enforces it, otherwise of the disk, in bytes",
     ),
-    of(Kubelet, Gauge, "kubelet_volume_stats_inodes", CLAIM, "Most files and folders, in files"),
-    of(Kubelet, Gauge, "kubelet_volume_stats_inodes_free", CLAIM, "Files that fit, in files"),
-    of(Kubelet, Gauge, "kubelet_volume_stats_inodes_used", CLAIM, "Files there are, in files"),
+    of(
+        Kubelet,
+        Gauge,
+        "kubelet_volume_stats_inodes",
+        CLAIM,
+        "Maximum number of files and directories, in inodes",
+    ),
+    of(Kubelet, Gauge, "kubelet_volume_stats_inodes_free", CLAIM, "Free inodes, in inodes"),
+    of(Kubelet, Gauge, "kubelet_volume_stats_inodes_used", CLAIM, "Used inodes, in inodes"),
     of(Kubelet, Gauge, "kubelet_volume_stats_used_bytes", CLAIM, "Used space, in bytes"),
 ];
 
@@ -49,28 +55,28 @@ pub const CADVISOR: &[Metric] = &[
         Counter,
         "container_cpu_cfs_periods_total",
         CONTAINER,
-        "Periods in which the CPU limit was counted, in periods",
+        "Elapsed CPU limit enforcement periods, in periods",
     ),
     of(
         Cadvisor,
         Counter,
         "container_cpu_cfs_throttled_periods_total",
         CONTAINER,
-        "Periods in which the CPU limit held the container back, in periods",
+        "Periods in which the container was throttled, in periods",
     ),
     of(
         Cadvisor,
         Counter,
         "container_cpu_cfs_throttled_seconds_total",
         CONTAINER,
-        "Time for which the CPU limit held the container back, in seconds",
+        "Time the container was throttled, in seconds",
     ),
     of(
         Cadvisor,
         Counter,
         "container_cpu_system_seconds_total",
         CONTAINER,
-        "CPU time in the kernel, in seconds",
+        "System CPU time, in seconds",
     ),
     of(
         Cadvisor,
@@ -84,22 +90,34 @@ pub const CADVISOR: &[Metric] = &[
         Counter,
         "container_cpu_user_seconds_total",
         CONTAINER,
-        "CPU time in the container's programs, in seconds",
+        "User CPU time, in seconds",
     ),
     of(Cadvisor, Gauge, "container_fs_limit_bytes", DEVICE, "Size of the node's disk, in bytes"),
     of(Cadvisor, Counter, "container_fs_reads_bytes_total", DEVICE, "Read from disks, in bytes"),
     of(Cadvisor, Counter, "container_fs_reads_total", DEVICE, "Reads from disks, in reads"),
-    of(Cadvisor, Gauge, "container_fs_usage_bytes", DEVICE, "Used of the node's disk, in bytes"),
+    of(
+        Cadvisor,
+        Gauge,
+        "container_fs_usage_bytes",
+        DEVICE,
+        "Used space on the node's disk, in bytes",
+    ),
     of(Cadvisor, Counter, "container_fs_writes_bytes_total", DEVICE, "Written to disks, in bytes"),
     of(Cadvisor, Counter, "container_fs_writes_total", DEVICE, "Writes to disks, in writes"),
-    of(Cadvisor, Gauge, "container_memory_cache", CONTAINER, "Memory with file pages, in bytes"),
-    of(Cadvisor, Gauge, "container_memory_rss", CONTAINER, "Memory without file pages, in bytes"),
+    of(Cadvisor, Gauge, "container_memory_cache", CONTAINER, "Page cache memory, in bytes"),
+    of(
+        Cadvisor,
+        Gauge,
+        "container_memory_rss",
+        CONTAINER,
+        "Memory excluding the page cache, in bytes",
+    ),
     of(
         Cadvisor,
         Gauge,
         "container_memory_usage_bytes",
         CONTAINER,
-        "Memory held, file pages included, in bytes",
+        "Memory usage including the page cache, in bytes",
     ),
     of(Cadvisor, Gauge, "container_memory_working_set_bytes", CONTAINER, "Memory in use, in bytes"),
     of(
@@ -163,14 +181,14 @@ pub const CADVISOR: &[Metric] = &[
         Gauge,
         "container_spec_memory_limit_bytes",
         CONTAINER,
-        "Memory that the container may use, 0 without a limit, in bytes",
+        "Memory limit of the container (0 if unlimited), in bytes",
     ),
     of(
         Cadvisor,
         Gauge,
         "container_start_time_seconds",
         CONTAINER,
-        "When the container started, in seconds since 1970",
+        "Start time of the container, in Unix seconds",
     ),
     of(Cadvisor, Gauge, "machine_cpu_cores", MACHINE, "CPUs of the node, in cores"),
     of(Cadvisor, Gauge, "machine_memory_bytes", MACHINE, "Memory of the node, in bytes"),
@@ -182,7 +200,7 @@ pub const PROBES: &[Metric] = &[of(
     Counter,
     "prober_probe_total",
     &["container", "namespace", "pod", "pod_uid", "probe_type", "result"],
-    "Probes of containers that run, in probes",
+    "Probes of running containers, in probes",
 )];
 
 const PART: &[&str] = &["container", "namespace", "pod"];
@@ -197,7 +215,7 @@ pub const RESOURCE: &[Metric] = &[
         Gauge,
         "container_start_time_seconds",
         PART,
-        "When the container started, in seconds since 1970",
+        "Start time of the container, in Unix seconds",
     ),
     of(Resource, Counter, "node_cpu_usage_seconds_total", &[], "CPU time used, in seconds"),
     of(Resource, Gauge, "node_memory_working_set_bytes", &[], "Memory in use, in bytes"),

@@ -1,14 +1,13 @@
-//! Reports on the cluster: from a [`View`](state::View) to values and text.
+//! Reports on the cluster: converts a [`View`](state::View) into values and text.
 //!
-//! In: a View, and as arguments the facts that a View does not hold (the time, facts of the log,
-//! the reasons why a node does not fit). Out: [`ClusterStatus`] for `mainstay status`, the files of
-//! the status branch with a drawing of the cluster, the time when they are due ([`Burst`]) and the
-//! text of their commits, the note on a desired commit, metric samples, the steps of `mainstay
-//! why`, the lines of `mainstay history`, the drawing of `mainstay tree --svg`, the [`Overview`] of
-//! the web page, the [`PlanReport`] of `mainstay plan`, the [`RebalanceReport`] of `mainstay
-//! rebalance`, and what is open in the cluster ([`security()`]). `api`,
-//! `gitops::status` and `cli` call this crate. Never here: Git, the metrics
-//! registry, clocks, and a Secret's data.
+//! Input: a View, plus arguments for what a View does not contain (the time, the state of the Raft
+//! log, the reasons why a node does not fit). Output: [`ClusterStatus`] for `mainstay status`, the
+//! files of the status branch with a drawing of the cluster, the time when they are due ([`Burst`])
+//! and their commit messages, the note on a desired commit, metric samples, the steps of `mainstay
+//! why`, the lines of `mainstay history`, the drawing of `mainstay tree --svg`, the [`Overview`]
+//! for the web UI, the [`PlanReport`] of `mainstay plan`, the [`RebalanceReport`] of `mainstay
+//! rebalance`, and security findings ([`security()`]). `api`, `gitops::status` and `cli` call this
+//! crate. It does not use Git, the metrics registry, clocks or Secret data.
 
 mod branches;
 mod burst;
@@ -66,7 +65,7 @@ pub use health::{Health, of_status as own_health, pod_state, pods_of};
 pub use history::{CommitLine, history, state_word};
 pub use keys::{KeysReport, ReplacementReport, keys_text};
 pub use node_report::{NodePod, NodeReport, node_report};
-pub use notification::{NoticeRequest, notice, notice_id};
+pub use notification::{NotificationRequest, notice, notification_id};
 pub use overview::{Overview, overview};
 pub use plan_text::{NOTE_BYTES_MAX, is_note_of, plan_note, plan_text, unmergeable};
 pub use rebalance::{MoveLine, ObstacleLine, RebalanceReport};

@@ -1,4 +1,4 @@
-//! One node with its pods, and what would still fit on it.
+//! One node with its pods and its remaining capacity.
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use model::NodeName;
@@ -11,14 +11,14 @@ use super::{
     files::{NodeFile, PodLine, node_file, pod_line},
 };
 
-/// One node with its pods, and what would still fit on it.
+/// One node with its pods and its remaining capacity.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeReport {
     /// The node, as the status branch shows it.
     #[serde(flatten)]
     pub node: NodeFile,
-    /// The pods that are bound to the node and have not ended.
+    /// The non-terminated pods bound to the node.
     pub pod_lines: Vec<NodePod>,
 }
 
@@ -31,7 +31,7 @@ pub struct NodePod {
     /// The state of the pod.
     #[serde(flatten)]
     pub line: PodLine,
-    /// The CPU that the pod requests, in thousandths of a core.
+    /// The CPU that the pod requests, in millicores.
     pub cpu_milli: i64,
     /// The memory that the pod requests, in bytes.
     pub memory_bytes: i64,
@@ -61,8 +61,8 @@ pub fn node_report(view: &View, name: &str) -> Option<NodeReport> {
     Some(NodeReport { node: NodeFile { summary, ..node_file(view, node) }, pod_lines })
 }
 
-/// How many more pods with these requests fit: the scarcest of processors, memory and places
-/// decides.
+/// How many more pods with these requests fit, limited by the scarcest of CPU, memory and pod
+/// slots.
 fn fits(node: &NodeSummary, cpu_milli: i64, memory_bytes: i64) -> u64 {
     if !node.ready || !node.schedulable {
         return 0;
@@ -91,7 +91,7 @@ mod tests {
         let lines: Vec<_> =
             report.pod_lines.iter().map(|pod| (&*pod.line.name, pod.cpu_milli)).collect();
         assert_eq!(lines, [("web-1-0", 100), ("web-1-1", 100)]);
-        // 2 processors, of which 0.2 are requested: 1.8 / 0.1. Memory would be enough for 62.
+        // 2 CPUs, of which 0.2 are requested: 1.8 / 0.1. Memory would be enough for 62.
         assert_eq!(report.pod_lines[0].fits, 18);
         let node = &report.node.summary;
         assert_eq!(fits(node, 0, 0), 108);

@@ -1,5 +1,5 @@
-//! Notices of a commit: statuses at Git hosts, and webhooks. Turns values into the parts of a
-//! request; the sender adds the credentials.
+//! Commit notifications: commit statuses on Git hosts, and webhooks. Builds the parts of a request;
+//! the sender adds the credentials.
 
 use kinds::{CommitState, GitSource, NoticeKind};
 use serde_json::{Value, json};
@@ -7,24 +7,29 @@ use state::{MAIN_SOURCE, Notice, View};
 
 use super::history::state_word;
 
-/// Most characters of a status's description at GitHub; other hosts take more.
+/// Maximum length of a status description on GitHub; other hosts allow more.
 const DESCRIPTION_CHARS_MAX: usize = 140;
 
-/// Most problems in a webhook; the note on the commit has all problems.
+/// Maximum problems in a webhook; the note on the commit lists all of them.
 const PROBLEMS_MAX: usize = 20;
 
 /// A `POST` without its credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoticeRequest {
+pub struct NotificationRequest {
     /// The path below the receiver's address.
     pub path: String,
     /// The JSON body.
     pub body: String,
 }
 
-/// The request that tells a receiver of a commit. `context` is the name of this cluster's status at
-/// a Git host, where others set statuses too.
-pub fn notice(view: &View, kind: NoticeKind, context: &str, notice: &Notice) -> NoticeRequest {
+/// The request that notifies a receiver of a commit. `context` is the name of this cluster's status
+/// on a Git host, where other systems also set statuses.
+pub fn notice(
+    view: &View,
+    kind: NoticeKind,
+    context: &str,
+    notice: &Notice,
+) -> NotificationRequest {
     let status = format!("/statuses/{}", notice.commit.id);
     let description = described(notice);
     let (path, body) = match kind {
@@ -57,12 +62,12 @@ pub fn notice(view: &View, kind: NoticeKind, context: &str, notice: &Notice) -> 
         NoticeKind::Webhook => (String::new(), event(view, notice)),
         NoticeKind::Slack => (String::new(), json!({ "text": line(view, notice) })),
     };
-    NoticeRequest { path, body: body.to_string() }
+    NotificationRequest { path, body: body.to_string() }
 }
 
-/// The id of a notice. It is the same for each try of one delivery, whichever server leads, so that
-/// a receiver can skip a notice that it has already.
-pub fn notice_id(view: &View, notice: &Notice) -> String {
+/// The ID of a notification. It is the same for every attempt of one delivery, whichever server is
+/// the leader, so that a receiver can skip duplicates.
+pub fn notification_id(view: &View, notice: &Notice) -> String {
     let cluster = view.config().map(|config| config.cluster_id.as_str()).unwrap_or_default();
     format!("{cluster}-{}-{}", notice.commit.id.short(), notice.note)
 }
@@ -139,7 +144,7 @@ fn event(view: &View, notice: &Notice) -> Value {
     let problems: Vec<String> =
         commit.status.problems.iter().take(PROBLEMS_MAX).map(ToString::to_string).collect();
     json!({
-        "delivery": notice_id(view, notice),
+        "delivery": notification_id(view, notice),
         "cluster": view.config().map(|config| config.cluster_id.clone()),
         "source": notice.commit.source,
         "commit": notice.commit.id.as_str(),

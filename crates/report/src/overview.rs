@@ -1,4 +1,4 @@
-//! The cluster in one value: the first view of the web page, which asks for it after every change.
+//! An overview of the cluster: the first view of the web UI, which requests it after every change.
 
 use model::Timestamp;
 use schemars::JsonSchema;
@@ -11,20 +11,20 @@ use super::{
     unhealthy::{HealthLine, others, workloads},
 };
 
-/// Most commits of an overview; `mainstay history` has the others.
+/// Maximum commits in an overview; `mainstay history` lists the others.
 const COMMITS_MAX: usize = 12;
 
-/// The cluster in one value: its status, its newest commits, and the health of each workload.
+/// An overview of the cluster: its status, its latest commits and the health of each workload.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Overview {
-    /// The time of the server that answers (RFC 3339).
+    /// The current time on the responding server (RFC 3339).
     pub at: String,
     /// The status of the cluster.
     pub status: ClusterStatus,
     /// The newest commits of the main source, the newest first.
     pub commits: Vec<CommitLine>,
-    /// The workloads that no other object controls, without the parts of mainstay itself, sorted by
+    /// The workloads that no other object controls, excluding mainstay's own components, sorted by
     /// kind and name.
     pub workloads: Vec<HealthLine>,
     /// The objects of other kinds that are not healthy.
@@ -33,7 +33,7 @@ pub struct Overview {
 }
 
 impl Overview {
-    /// As it is at a time: see [`ClusterStatus::at`].
+    /// The overview at the given time; see [`ClusterStatus::at`].
     #[must_use]
     pub fn at(self, now: Timestamp) -> Self {
         let workloads = self.workloads.into_iter().map(|line| line.at(now)).collect();
@@ -41,7 +41,8 @@ impl Overview {
     }
 }
 
-/// The cluster in one value. A View knows no time: [`Overview::at`] adds what depends on it.
+/// An overview of the cluster. A View has no clock, so [`Overview::at`] adds the time-dependent
+/// parts.
 pub fn overview(view: &View, log: LogFacts) -> Overview {
     let line = |object| HealthLine::of(view, object);
     Overview {

@@ -6,11 +6,11 @@ use model::{CommitId, text::count_of};
 
 use super::diff::{FieldChange, ObjectLine, PlanReport};
 
-/// Most bytes of a plan note. Git hosts show a note whole; beyond this, `mainstay plan` is easier
-/// to read.
+/// Maximum size of a plan note in bytes. Git hosts show a note in full; beyond this size, `mainstay
+/// plan` is easier to read.
 pub const NOTE_BYTES_MAX: usize = 64 << 10;
 
-/// Most characters of one value of a field: a longer value, such as a script in a ConfigMap, is
+/// Maximum characters of a field value; a longer value, such as a script in a ConfigMap, is better
 /// read in the commit.
 const VALUE_CHARS_MAX: usize = 200;
 
@@ -42,8 +42,11 @@ pub fn plan_text(report: &PlanReport) -> String {
     for (what, names) in [
         ("pods that would be replaced", &replaced),
         ("pods that would be deleted", &report.deleted_pods),
-        ("claims that would be new and empty", &report.empty_claims),
-        ("claims that would stay with their data, without a StatefulSet", &report.retained_claims),
+        ("PVCs that would be created empty", &report.empty_claims),
+        (
+            "PVCs that would be retained with their data, without a StatefulSet",
+            &report.retained_claims,
+        ),
     ] {
         text.extend((!names.is_empty()).then(|| format!("{what}: {}\n", names.join(", "))));
     }
@@ -85,19 +88,20 @@ fn short(text: &str) -> String {
     }
 }
 
-/// The note on the tip of a branch: the changes after merging the branch into the commit that runs.
-/// The last paragraph names the commit and the cluster that the note is for, for machines.
+/// The note on the tip of a branch: the changes after merging the branch into the applied commit.
+/// The last paragraph identifies the commit and the cluster in machine-readable form.
 pub fn plan_note(report: &PlanReport, base: &CommitId, cluster: &str) -> String {
     let summary = match report.problems.len() {
-        0 => "Would be admitted".to_owned(),
-        n => format!("Would be refused: {}", count_of(n, "problem")),
+        0 => "Would be accepted".to_owned(),
+        n => format!("Would be rejected: {}", count_of(n, "problem")),
     };
     bounded(format!("{summary}\n\n{}", plan_text(report)), base, cluster)
 }
 
-/// The note on the tip of a branch that cannot be merged into the commit that runs.
+/// The note on the tip of a branch that cannot be merged into the applied commit.
 pub fn unmergeable(files: &[String], base: &CommitId, cluster: &str) -> String {
-    let files: String = files.iter().map(|file| format!("{file}: both changed it\n")).collect();
+    let files: String =
+        files.iter().map(|file| format!("{file}: modified on both sides\n")).collect();
     bounded(format!("Would conflict\n\n{files}"), base, cluster)
 }
 
@@ -116,7 +120,7 @@ fn identity(base: &CommitId, cluster: &str) -> String {
     format!("Base: {base}\nCluster: {cluster}\n")
 }
 
-/// Whether a note holds the plan of a branch for `base` and this cluster.
+/// Whether a note contains the plan of a branch for `base` and this cluster.
 pub fn is_note_of(note: &str, base: &CommitId, cluster: &str) -> bool {
     note.trim_end().ends_with(identity(base, cluster).trim_end())
 }
@@ -152,7 +156,7 @@ mod tests {
         };
         let note = plan_note(&report, &base(), "c1");
         expect![[r#"
-            Would be admitted
+            Would be accepted
 
             + Deployment shop/web (a.yaml:3)
             would run: 2 pods of Deployment shop/web on n1
@@ -167,8 +171,8 @@ mod tests {
         assert!(!is_note_of("by hand", &base(), "c1"));
     }
 
-    /// What must not happen: a note of any length, a note that is cut inside a character, or a note
-    /// without the commit and the cluster that it is for.
+    /// A note must be bounded in length, be truncated on a character boundary, and keep its commit
+    /// and cluster trailers.
     #[test]
     fn long_plan_note_is_truncated_and_keeps_its_trailers() {
         let line =

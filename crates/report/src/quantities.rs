@@ -1,4 +1,4 @@
-//! Amounts in the form that people read.
+//! Human-readable quantities.
 
 /// Thousandths of a core as cores: `2`, `0.15`.
 pub fn cores(milli: i64) -> String {

@@ -20,16 +20,16 @@ use super::{
 /// The file with the drawing at the top of the page.
 pub(super) const DRAWING: &str = "cluster.svg";
 
-/// Most rows of one table; nobody reads a longer page to its end.
+/// Maximum rows in one table, to keep the page readable.
 const ROWS_MAX: usize = 200;
-/// Most workloads that are named above the commit; the table below it has the others.
+/// Maximum workloads listed above the commit; the table below it lists the others.
 const DOWN_MAX: usize = 10;
-/// Most commits on the page.
+/// Maximum commits on the page.
 const COMMITS_MAX: usize = 10;
 
 /// The page as Markdown.
 pub(super) fn readme(view: &View) -> String {
-    let mut page = format!("# The cluster\n\n![The cluster at a glance]({DRAWING})\n\n");
+    let mut page = format!("# Cluster status\n\n![The cluster at a glance]({DRAWING})\n\n");
     // The page is written again when a file changes, so it names only objects that have one.
     let mut faults = unhealthy(view, |o| o.key().is::<Node>() || has_file(view, o));
     faults.retain(|line| line.faulty);
@@ -46,7 +46,7 @@ pub(super) fn readme(view: &View) -> String {
     let columns = ["Service", "Address", "Ports", "Ready endpoints"];
     let services = view.of_kind(&GroupKind::of::<Service>(), None);
     table(&mut page, "Services", &columns, services, |o| service_row(view, o));
-    let columns = ["Node", "State", "Pods", "CPU asked for", "Memory asked for"];
+    let columns = ["Node", "State", "Pods", "CPU requests", "Memory requests"];
     let nodes = view.agent_nodes().map(|(_, node)| node);
     table(&mut page, "Nodes", &columns, nodes, |node| node_row(view, node));
     let commits = history(view, MAIN_SOURCE).into_iter().take(COMMITS_MAX);
@@ -59,15 +59,18 @@ pub(super) fn readme(view: &View) -> String {
 
 fn headline(view: &View) -> String {
     let Some(newest) = newest_commit(view) else {
-        return "No commit was admitted yet.\n".to_owned();
+        return "No commit has been applied yet.\n".to_owned();
     };
     let mut text = sentence(newest);
     if matches!(newest.status.state, CommitState::Refused | CommitState::Held) {
         text += &match running(view) {
             Some(commit) => {
-                format!("\nIt changed nothing: the cluster runs on. {}", sentence(commit))
+                format!(
+                    "\nIt was not applied; the previous commit is still running. {}",
+                    sentence(commit)
+                )
             }
-            None => "\nThe cluster runs no commit yet.\n".to_owned(),
+            None => "\nNo commit has been applied yet.\n".to_owned(),
         };
     } else if newest.status.failure.is_some()
         && let Some(commit) = running(view)
@@ -99,7 +102,7 @@ fn sentence(commit: &Commit) -> String {
     text
 }
 
-/// A line for each false condition of a source, such as a remote that does not answer.
+/// A line for each false condition of a source, such as an unreachable remote.
 fn sources(view: &View, page: &mut String) {
     for (object, source) in view.list::<GitSource>(None) {
         for condition in source.status.conditions.iter().filter(|c| c.status == "False") {
@@ -132,7 +135,7 @@ fn node_row(view: &View, node: &Node) -> Vec<String> {
     let line = lasting_node_summary(view, node);
     let state = match (line.ready, line.schedulable) {
         (true, true) => "Ready",
-        (true, false) => "Ready, takes no new pods",
+        (true, false) => "Ready, unschedulable",
         (false, _) => "Not ready",
     };
     let cpu = format!(
@@ -178,7 +181,7 @@ fn table<T>(
     }
 }
 
-/// Escapes text of users, so that the text cannot leave its cell or become markup.
+/// Escapes user-supplied text so that it cannot break out of its cell or become markup.
 fn cell(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for c in text.chars() {
@@ -196,7 +199,7 @@ fn cell(text: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Everybody who can commit chooses subjects, names and messages.
+    /// Anyone who can commit controls subjects, names and messages.
     #[test]
     fn markdown_and_html_are_escaped_in_table_cells() {
         for (text, shown) in [

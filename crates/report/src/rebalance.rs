@@ -11,7 +11,8 @@ pub struct RebalanceReport {
     pub moves: Vec<MoveLine>,
     /// The pods that should move but have to stay, with the reason.
     pub obstacles: Vec<ObstacleLine>,
-    /// The workloads that lack a ready pod (`Deployment shop/web`); their pods do not move.
+    /// The workloads that are missing a ready pod (`Deployment shop/web`). Their pods are not
+    /// moved.
     pub unready: Vec<String>,
 }
 
@@ -29,7 +30,7 @@ pub struct MoveLine {
     pub workload: String,
     /// The pod's node.
     pub from: String,
-    /// The better node. The scheduler makes the final choice after the pod is gone.
+    /// The preferred node. The scheduler makes the final choice after the pod is deleted.
     pub to: String,
 }
 

@@ -1,26 +1,26 @@
-//! What rollbacks, deletions and writes without the Git host have left for a person to know.
+//! Warnings that result from rollbacks, deletions, and writes made while the Git host was
+//! unavailable.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use model::{Key, Object, Problem};
 use state::{MAIN_SOURCE, View};
 
-/// Warnings about unpushed commits, retained objects, and claims whose deletion is pending.
+/// Warnings about unpushed commits, retained objects, and PVCs pending deletion.
 pub(super) fn warnings(view: &View) -> Vec<Problem> {
     let mut messages = Vec::new();
     for (source, head) in view.heads() {
         let Some(status) = view.commit_of(source, &head.commit).map(|c| &c.status) else {
             continue;
         };
-        let of =
-            if source == MAIN_SOURCE { String::new() } else { format!(" of the source {source}") };
+        let of = if source == MAIN_SOURCE { String::new() } else { format!(" of source {source}") };
         if let Some(unpushed) = &status.unpushed {
             for (index, commit) in unpushed.commits.iter().enumerate() {
                 let (id, subject) = (commit.id.get(..7).unwrap_or_default(), &commit.subject);
-                // The reason for the first commit holds for all later ones.
+                // The reason for the first commit applies to all later ones.
                 let shared = Some(&unpushed.why).filter(|_| index == 0);
                 let why = commit.held.as_ref().or(shared).map_or("", String::as_str);
                 let why = if why.is_empty() { String::new() } else { format!(": {why}") };
-                messages.push(format!("{id}{of} ({subject}) is applied and not pushed yet{why}"));
+                messages.push(format!("{id}{of} ({subject}) is applied but not pushed yet{why}"));
             }
         }
         let retained = status.retained.iter().filter_map(|path| Key::parse(path).ok());
@@ -32,12 +32,12 @@ pub(super) fn warnings(view: &View) -> Vec<Problem> {
         }
     }
     let claims = view.list::<PersistentVolumeClaim>(None).map(|(claim, _)| claim);
-    // The claim of an ephemeral volume is deleted with its pod, as intended.
+    // The PVC of an ephemeral volume is deleted with its pod, as intended.
     let is_ephemeral = |claim: &Object| claim.owners().iter().any(|owner| owner.kind == "Pod");
     for claim in claims.filter(|claim| claim.is_terminating() && !is_ephemeral(claim)) {
         messages.push(format!(
-            "{} is deleted when its pods stop, and a new claim of that name starts empty unless \
-             a revert brings it back; `mainstay volume undelete` restores the data from the trash",
+            "{} will be deleted when its pods stop, and a new PVC with the same name will start empty unless a \
+             revert restores it; use `mainstay volume undelete` to restore the data from the trash",
             claim.key()
         ));
     }

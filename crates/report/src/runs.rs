@@ -1,4 +1,4 @@
-//! The pods and Jobs that the status branch shows: it leaves out those that come and go.
+//! The pods and Jobs that the status branch shows. Short-lived ones are omitted.
 
 use health::{controller, pods_of};
 use k8s_openapi::{
@@ -20,14 +20,15 @@ fn controller_kind(object: &Object) -> Option<&str> {
     owners.find(|owner| owner.controller == Some(true)).map(|owner| owner.kind.as_str())
 }
 
-/// Whether a Job made the pod: such a pod ends by itself, and only the file of its Job lists it.
+/// Whether a Job created the pod. Such a pod terminates on its own, and only its Job's file lists
+/// it.
 pub(super) fn is_of_job(pod: &Object) -> bool {
     controller_kind(pod) == Some(Job::KIND)
 }
 
-/// Whether an object is a Job or a pod of a CronJob's run that has not failed, or a pod of a Job
-/// that is gone. Runs come and go all the time: successful runs should not fill the branch,
-/// nor should the pods that show parts of mainstay.
+/// Whether an object is a Job or pod of a CronJob run that has not failed, or a pod of a deleted
+/// Job. Runs are frequent, so successful ones should not clutter the branch; nor should the pods
+/// that represent mainstay's components.
 pub(super) fn is_quiet(view: &View, object: &Object) -> bool {
     if kinds::is_part_pod(object) {
         return true;

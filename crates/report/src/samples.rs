@@ -32,11 +32,11 @@ pub struct Sample {
     pub labels: Vec<String>,
     /// The value in the metric's unit; for a histogram, the sum of the values.
     pub value: f64,
-    /// The spread of a histogram's values; absent for other metrics.
+    /// The distribution of a histogram's values; absent for other metrics.
     pub spread: Option<Spread>,
 }
 
-/// The spread of a histogram's values.
+/// The distribution of a histogram's values.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Spread {
     /// For each bound, how many values are not above it; bounds and counts are ascending.
@@ -146,7 +146,7 @@ fn commits(view: &View, now: Timestamp, out: &mut Vec<Sample>) {
         let count = number(unpushed.map_or(0, |unpushed| unpushed.commits.len() as u64));
         out.push(Sample::new("mainstay_source_unpushed_commits", &[source], count));
     }
-    // Units have no remote of their own: their source shows whether the remote answers.
+    // Units have no remote of their own: their source shows whether the remote is reachable.
     let sources = view.list::<GitSource>(None).filter(|(_, source)| source.parent().is_none());
     for (object, source) in sources {
         let ready = source.status.conditions.iter().find(|c| c.type_ == "SourceReady");
@@ -169,7 +169,7 @@ fn reverts(view: &View, out: &mut Vec<Sample>) {
     }
 }
 
-/// Counts the commits that are over, including older commits that State no longer holds.
+/// Counts finished commits, including older ones that are no longer in State.
 pub(super) fn tally<'a>(commits: impl Iterator<Item = &'a Commit>) -> CommitTally {
     let mut tally = CommitTally::default();
     commits.for_each(|commit| tally.add(&commit.status));
@@ -198,8 +198,8 @@ fn lag(commit: &Commit, now: Timestamp, out: &mut Vec<Sample>) {
     }
 }
 
-/// How many commits were seen after the commit that the cluster runs: refused, held or failed ones,
-/// as every other newer commit would be the head.
+/// How many commits were seen after the applied commit. These are rejected, held or failed, since
+/// any other newer commit would be the head.
 fn divergence(view: &View) -> u64 {
     let Some(newest) = newest_commit(view) else { return 0 };
     if !is_not_run(newest) {
@@ -251,7 +251,7 @@ fn of_node(node: &Node, out: &mut Vec<Sample>) {
         ("kube_node_status_allocatable", &status.allocatable),
         ("kube_node_status_capacity", &status.capacity),
     ] {
-        // Of a machine without an agent, pods get nothing.
+        // A host without an agent has no allocatable resources.
         let is_free = metric != "kube_node_status_allocatable" || state::has_agent(node);
         let amounts = amounts.iter().filter(|_| is_free).flatten();
         for (resource, unit, value) in amounts.filter_map(amount) {

@@ -1,5 +1,5 @@
-//! What is open in a cluster that Kubernetes' and mainstay's rules could close, and how to close
-//! it. The items are those of the CIS Kubernetes Benchmark, version 1.11.
+//! Security findings that Kubernetes or mainstay settings can fix, with their remediation. Item
+//! numbers refer to the CIS Kubernetes Benchmark, version 1.11.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,35 +14,35 @@ use model::{MAIN_SOURCE, Object, Seal};
 use serde::{Deserialize, Serialize};
 use state::View;
 
-/// Namespaces in which the cluster's own parts run.
+/// Namespaces of the cluster's own components.
 const OWN: [&str; 3] = ["kube-system", "kube-public", "kube-node-lease"];
 
-/// Most names in one line; the others are counted.
+/// Maximum names in one line; the others are counted.
 const NAMES_MAX: usize = 5;
 
 /// The label of roles and bindings that every cluster has.
 const BUILT_IN: &str = "kubernetes.io/bootstrapping";
 
-/// The label of a namespace with the level of its pods.
+/// The namespace label that sets the enforced Pod Security level.
 const ENFORCE: &str = "pod-security.kubernetes.io/enforce";
 
-/// The group whose members no role holds back.
+/// The group whose members bypass RBAC.
 const MASTERS: &str = "system:masters";
 
-/// Secrets whose content the cluster makes, or of which it stores a hash.
+/// Types of Secrets whose content the cluster generates or stores as a hash.
 const OF_CLUSTER: [&str; 2] = ["kubernetes.io/service-account-token", join_token::TYPE];
 
-/// One thing that is open.
+/// One security finding.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecurityLine {
-    /// The item of the CIS Kubernetes Benchmark (version 1.11) that asks for it; absent for what
-    /// only mainstay has.
+    /// The corresponding item of the CIS Kubernetes Benchmark (version 1.11). Absent for findings
+    /// specific to mainstay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cis: Option<String>,
-    /// What is open, and to whom.
+    /// What is exposed, and to whom.
     pub open: String,
-    /// How to close it: a command, or a setting.
+    /// The remediation: a command or a setting.
     pub close: String,
 }
 
@@ -53,12 +53,13 @@ impl SecurityLine {
     }
 }
 
-/// Everything that is open, the most harmful first. `has_audit` says whether the server that
-/// answers writes an audit log.
+/// All security findings, most severe first. `has_audit` is whether the responding server writes an
+/// audit log.
 pub fn security(view: &View, has_audit: bool) -> Vec<SecurityLine> {
     let audit = (!has_audit).then(|| {
-        let open = "nobody can say later who did what: the server writes no audit log".to_owned();
-        SecurityLine::new("1.2.16", open, "set audit.file in server.yaml of each server")
+        let open = "audit logging is disabled on this server, so actions cannot be traced to users"
+            .to_owned();
+        SecurityLine::new("1.2.16", open, "set audit.file in server.yaml on each server")
     });
     [unsigned(view), plain_source(view), administrators(view), wildcards(view)]
         .into_iter()
@@ -92,10 +93,10 @@ fn is_built_in(object: &Object) -> bool {
 fn unsigned(view: &View) -> Option<SecurityLine> {
     let source = view.get::<GitSource>("", MAIN_SOURCE)?;
     source.spec.verify.is_none().then(|| {
-        let open = "whoever may push to the main branch changes everything that runs: commits need \
-                    no signature";
+        let open = "commit signatures are not required: anyone who can push to the main branch can change everything in \
+             the cluster";
         let close =
-            "set source.verify in server.yaml of each server (docs/operations/signed-commits.md)";
+            "set source.verify in server.yaml on each server (docs/operations/signed-commits.md)";
         SecurityLine::new("", open.to_owned(), close)
     })
 }
@@ -104,11 +105,11 @@ fn plain_source(view: &View) -> Option<SecurityLine> {
     let sources = view.list::<GitSource>(None);
     let plain = sources.filter(|(_, source)| source.spec.url.starts_with("http://"));
     let names = named(plain.map(|(object, _)| object.key().name.to_string()).collect())?;
-    let open = format!("somebody on the network can change what is fetched: {names} over http://");
+    let open = format!("sources fetched over http:// can be tampered with in transit: {names}");
     Some(SecurityLine::new("", open, "fetch over https:// or ssh://"))
 }
 
-/// Bindings that make somebody an administrator, other than the built-in one.
+/// Bindings that grant administrator access, other than the built-in one.
 fn administrators(view: &View) -> Option<SecurityLine> {
     let is_other = |subjects: &Option<Vec<Subject>>| {
         subjects.iter().flatten().any(|subject| subject.name != MASTERS)
@@ -119,8 +120,8 @@ fn administrators(view: &View) -> Option<SecurityLine> {
             && !is_built_in(object)
     });
     let names = named(bindings.map(|(object, _)| object.key().name.to_string()).collect())?;
-    let open = format!("administrators of everything by the ClusterRoleBindings {names}");
-    let close = "bind a role with what they need, or `admin` in their namespaces, and delete these";
+    let open = format!("ClusterRoleBindings grant full administrator access: {names}");
+    let close = "bind the subjects to a least-privilege role, or to `admin` in their namespaces, and delete these bindings";
     Some(SecurityLine::new("5.1.1", open, close))
 }
 
@@ -139,11 +140,13 @@ fn wildcards(view: &View) -> Option<SecurityLine> {
     let own = view.list::<Role>(None).filter(|(o, role)| is_wide(&role.rules) && !is_built_in(o));
     let wide = wide.map(|(object, _)| object.key().to_string());
     let names = named(wide.chain(own.map(|(object, _)| object.key().to_string())).collect())?;
-    let open = format!("roles that grant by `*` also what is added later: {names}");
-    Some(SecurityLine::new("5.1.3", open, "name the resources and verbs that are needed"))
+    let open = format!(
+        "roles use the wildcard `*`, which also grants access to anything added later: {names}"
+    );
+    Some(SecurityLine::new("5.1.3", open, "list the required resources and verbs explicitly"))
 }
 
-/// Join tokens whose Secret shows them.
+/// Join tokens stored unhashed in their Secret.
 fn plain_tokens(view: &View) -> Option<SecurityLine> {
     let is_plain = |secret: &Secret| {
         secret.type_.as_deref() == Some(join_token::TYPE)
@@ -151,8 +154,10 @@ fn plain_tokens(view: &View) -> Option<SecurityLine> {
     };
     let tokens = view.list::<Secret>(Some("kube-system")).filter(|(_, secret)| is_plain(secret));
     let names = named(tokens.map(|(object, _)| object.key().name.to_string()).collect())?;
-    let open = format!("whoever reads Secrets of kube-system can let a machine join: {names}");
-    let close = "delete them; of what `mainstay token create` makes only a hash is stored";
+    let open = format!(
+        "anyone who can read Secrets in kube-system can join a host to the cluster with these tokens: {names}"
+    );
+    let close = "delete them and use `mainstay token create`, which stores only a hash";
     Some(SecurityLine::new("5.1.2", open, close))
 }
 
@@ -179,8 +184,8 @@ fn any_address(view: &View) -> Option<SecurityLine> {
     });
     let names = named(open.map(|(object, _)| object.key().name.to_string()).collect())?;
     let open = format!(
-        "Services of these namespaces can take the traffic for any address outside the cluster, \
-         such as the Git host's: {names}"
+        "Services in these namespaces can intercept traffic to any address outside the cluster, such as the Git \
+         host's: {names}"
     );
     let close = format!("kubectl annotate namespace NAME {}=", kinds::ALLOWED_EXTERNAL_IPS);
     Some(SecurityLine::new("", open, close))
@@ -195,9 +200,14 @@ fn unlimited_sources(view: &View) -> Option<SecurityLine> {
         is_limited && may_bind && spec.service_account.is_none()
     });
     let names = named(sources.map(|(object, _)| object.key().name.to_string()).collect())?;
-    let open =
-        format!("whoever may push to the sources {names} can bind any role in their namespaces");
-    Some(SecurityLine::new("", open, "set spec.serviceAccount of each (docs/guides/sources.md)"))
+    let open = format!(
+        "anyone who can push to these sources can bind any role in their namespaces: {names}"
+    );
+    Some(SecurityLine::new(
+        "",
+        open,
+        "set spec.serviceAccount on each source (docs/guides/sources.md)",
+    ))
 }
 
 fn unbound_seals(view: &View, needs_resealing: &dyn Fn(&Object) -> bool) -> Option<SecurityLine> {
@@ -206,12 +216,12 @@ fn unbound_seals(view: &View, needs_resealing: &dyn Fn(&Object) -> bool) -> Opti
         needs_resealing(object).then(|| origin.location())
     });
     let names = named(files.collect())?;
-    let open = format!("another source could copy and open the sealed values of {names}");
-    let close = "change the values, and seal them with `mainstay seal`, one namespace to a file";
+    let open = format!("another source could copy and decrypt the sealed values in {names}");
+    let close = "rotate the values and seal them with `mainstay seal`, one namespace per file";
     Some(SecurityLine::new("", open, close))
 }
 
-/// Secrets that stand in plain in a repository.
+/// Secrets stored unencrypted in a repository.
 fn readable_secrets(view: &View) -> Option<SecurityLine> {
     let has_data = |secret: &Secret| secret.data.as_ref().is_some_and(|data| !data.is_empty());
     let plain = view.list::<Secret>(None).filter(|(object, secret)| {
@@ -223,12 +233,12 @@ fn readable_secrets(view: &View) -> Option<SecurityLine> {
         format!("{}/{} in {at}", key.namespace, key.name)
     };
     let names = named(plain.map(place).collect())?;
-    let open = format!("whoever reads the repository reads these Secrets: {names}");
-    let close = "change their values, then `mainstay seal --in-place` their files";
+    let open = format!("anyone who can read the repository can read these Secrets: {names}");
+    let close = "rotate their values, then run `mainstay seal --in-place` on their files";
     Some(SecurityLine::new("", open, close))
 }
 
-/// Secrets that stand in plain in the servers' log.
+/// Secrets stored unencrypted in the Raft log.
 fn stored_secrets(view: &View) -> Option<SecurityLine> {
     let secrets = view.list::<Secret>(None).filter(|(object, secret)| {
         let is_own = secret.type_.as_deref().is_some_and(|kind| OF_CLUSTER.contains(&kind));
@@ -236,14 +246,14 @@ fn stored_secrets(view: &View) -> Option<SecurityLine> {
     });
     let count = secrets.count();
     (count > 0).then(|| {
-        let open = format!("whoever reads a server's disk reads {count} Secrets in its log");
-        let close = "seal them in Git (docs/guides/secrets.md), or keep the servers' folders on an \
-                     encrypted disk";
+        let open = format!("anyone who can read a server's disk can read {count} Secrets in its Raft log");
+        let close = "seal them in Git (docs/guides/secrets.md), or keep the server directories on an encrypted disk";
         SecurityLine::new("1.2.27", open, close)
     })
 }
 
-/// Ingresses with a rule for access that is not enforced: they are closed, or it is ignored.
+/// Ingresses with an access rule that is not enforced: either requests are denied or the rule is
+/// ignored.
 fn closed_ingresses(view: &View) -> Option<SecurityLine> {
     let state = |object: &Object| {
         let is_closed =
@@ -254,9 +264,8 @@ fn closed_ingresses(view: &View) -> Option<SecurityLine> {
     };
     let names =
         named(view.list::<Ingress>(None).filter_map(|(object, _)| state(object)).collect())?;
-    let open = format!("Ingresses have rules for access that are not enforced: {names}");
-    let close = "`mainstay why` names the rule: replace it with one that is implemented \
-                 (docs/guides/ingress.md)";
+    let open = format!("Ingresses have access rules that are not enforced: {names}");
+    let close = "find the rule with `mainstay why` and replace it with a supported one (docs/guides/ingress.md)";
     Some(SecurityLine::new("", open, close))
 }
 
@@ -278,7 +287,8 @@ fn shared_hosts(view: &View) -> Option<SecurityLine> {
     // No namespace has the empty name, so only a host without a reservation allows it.
     namespaces.retain(|host, namespaces| namespaces.len() > 1 && owners.allows("", host));
     let names = named(namespaces.into_keys().collect())?;
-    let open = format!("any namespace can take requests for these hosts, and several do: {names}");
+    let open =
+        format!("any namespace can receive requests for these hosts, and several do: {names}");
     let close = format!("kubectl annotate namespace NAME {}=HOST", kinds::RESERVED_HOSTS);
     Some(SecurityLine::new("", open, close))
 }
@@ -294,21 +304,21 @@ fn unlimited_pods(view: &View) -> Option<SecurityLine> {
     let open: BTreeSet<String> = namespaces_in_use(view).into_iter().filter(is_open).collect();
     let all = open.iter().map(String::as_str).collect::<Vec<_>>().join(" ");
     let names = named(open)?;
-    let open = format!("whoever may create pods in {names} can be root on the nodes");
+    let open = format!("anyone who can create pods in {names} can gain root on the nodes");
     let close = format!("kubectl label namespace {all} {ENFORCE}=baseline");
     Some(SecurityLine::new("5.2.1", open, close))
 }
 
-/// Namespaces whose pods everybody in the cluster reaches.
+/// Namespaces whose pods are reachable from anywhere in the cluster.
 fn open_networks(view: &View) -> Option<SecurityLine> {
     let has_policy = |name: &String| view.list::<NetworkPolicy>(Some(name)).next().is_some();
     let open = namespaces_in_use(view).into_iter().filter(|name| !has_policy(name));
     let names = named(open.collect())?;
-    let open = format!("every pod of the cluster reaches the pods of {names}");
-    Some(SecurityLine::new("5.3.2", open, "give each of them a NetworkPolicy"))
+    let open = format!("every pod in the cluster can reach the pods in {names}");
+    Some(SecurityLine::new("5.3.2", open, "add a NetworkPolicy to each namespace"))
 }
 
-/// Roles for accounts that each pod of a namespace has unless it names another one.
+/// Roles bound to default service accounts, which a pod uses unless it specifies another.
 fn default_accounts(view: &View) -> Option<SecurityLine> {
     let is_default = |subjects: &Option<Vec<Subject>>| {
         let all = subjects.iter().flatten();
@@ -318,16 +328,21 @@ fn default_accounts(view: &View) -> Option<SecurityLine> {
     let wide = wide.map(|(object, _)| object.key().to_string());
     let inside = view.list::<RoleBinding>(None).filter(|(_, b)| is_default(&b.subjects));
     let names = named(wide.chain(inside.map(|(object, _)| object.key().to_string())).collect())?;
-    let open = format!("pods that name no account have roles by {names}");
-    Some(SecurityLine::new("5.1.5", open, "bind an account of their own for the pods that need it"))
+    let open = format!("pods that use the default service account are granted roles by {names}");
+    Some(SecurityLine::new(
+        "5.1.5",
+        open,
+        "create and bind a dedicated service account for the pods that need access",
+    ))
 }
 
 fn default_namespace(view: &View) -> Option<SecurityLine> {
     let pods = view.list::<Pod>(Some("default")).count();
     (pods > 0).then(|| {
-        let open =
-            format!("{pods} pods run in the namespace default, where no team has its limits");
-        SecurityLine::new("5.6.4", open, "give each application a namespace")
+        let open = format!(
+            "{pods} pods are running in the default namespace, where no per-team limits apply"
+        );
+        SecurityLine::new("5.6.4", open, "give each application its own namespace")
     })
 }
 
@@ -384,26 +399,26 @@ mod tests {
             cluster.put(&object);
         }
         expect![[r#"
-             whoever may push to the main branch changes everything that runs: commits need no signature
-                set source.verify in server.yaml of each server (docs/operations/signed-commits.md)
-            5.1.1 administrators of everything by the ClusterRoleBindings ann
-                bind a role with what they need, or `admin` in their namespaces, and delete these
-            5.1.3 roles that grant by `*` also what is added later: ClusterRole reader
-                name the resources and verbs that are needed
-            5.1.2 whoever reads Secrets of kube-system can let a machine join: bootstrap-token-abcdef
-                delete them; of what `mainstay token create` makes only a hash is stored
-             whoever reads the repository reads these Secrets: shop/key in apps/web.yaml
-                change their values, then `mainstay seal --in-place` their files
-            1.2.27 whoever reads a server's disk reads 2 Secrets in its log
-                seal them in Git (docs/guides/secrets.md), or keep the servers' folders on an encrypted disk
-            1.2.16 nobody can say later who did what: the server writes no audit log
-                set audit.file in server.yaml of each server
-            5.2.1 whoever may create pods in shop can be root on the nodes
+             commit signatures are not required: anyone who can push to the main branch can change everything in the cluster
+                set source.verify in server.yaml on each server (docs/operations/signed-commits.md)
+            5.1.1 ClusterRoleBindings grant full administrator access: ann
+                bind the subjects to a least-privilege role, or to `admin` in their namespaces, and delete these bindings
+            5.1.3 roles use the wildcard `*`, which also grants access to anything added later: ClusterRole reader
+                list the required resources and verbs explicitly
+            5.1.2 anyone who can read Secrets in kube-system can join a host to the cluster with these tokens: bootstrap-token-abcdef
+                delete them and use `mainstay token create`, which stores only a hash
+             anyone who can read the repository can read these Secrets: shop/key in apps/web.yaml
+                rotate their values, then run `mainstay seal --in-place` on their files
+            1.2.27 anyone who can read a server's disk can read 2 Secrets in its Raft log
+                seal them in Git (docs/guides/secrets.md), or keep the server directories on an encrypted disk
+            1.2.16 audit logging is disabled on this server, so actions cannot be traced to users
+                set audit.file in server.yaml on each server
+            5.2.1 anyone who can create pods in shop can gain root on the nodes
                 kubectl label namespace shop pod-security.kubernetes.io/enforce=baseline
-            5.3.2 every pod of the cluster reaches the pods of shop
-                give each of them a NetworkPolicy
-            5.1.5 pods that name no account have roles by ClusterRoleBinding any
-                bind an account of their own for the pods that need it
+            5.3.2 every pod in the cluster can reach the pods in shop
+                add a NetworkPolicy to each namespace
+            5.1.5 pods that use the default service account are granted roles by ClusterRoleBinding any
+                create and bind a dedicated service account for the pods that need access
         "#]].assert_eq(&shown(&cluster, false));
     }
 
@@ -418,10 +433,13 @@ mod tests {
             cluster.put(&Object::of(&source).unwrap().value());
         }
         let lines = tenant_security(cluster.state.view(), &|_| true);
-        assert!(lines.len() == 1 && lines[0].open.contains("the sources open can"), "{lines:?}");
+        assert!(
+            lines.len() == 1 && lines[0].open.ends_with("in their namespaces: open"),
+            "{lines:?}"
+        );
     }
 
-    /// Must not happen: a cluster that did all that is asked for is still called open.
+    /// A cluster that has applied every remediation must have no findings.
     #[test]
     fn hardened_cluster_has_no_security_findings() {
         let cluster = Cluster::empty();

@@ -11,26 +11,26 @@ use super::cluster::moment;
 #[serde(rename_all = "camelCase")]
 pub struct CommitStep {
     /// The name of the step: `Committed`, `Fetched`, `Admitted`, `Scheduled`, `Running`, `Healthy`,
-    /// or the reason why the commit went no further: `Refused`, `Held`, `Degraded`, `TakenBack`,
+    /// or the reason why the commit stopped: `Refused`, `Held`, `Degraded`, `TakenBack`,
     /// `Superseded`.
     pub name: String,
-    /// Whether the step is over.
+    /// The state of the step.
     pub state: StepState,
-    /// When the step was over (RFC 3339).
+    /// When the step finished (RFC 3339).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
 }
 
-/// Whether a step is over.
+/// The state of a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum StepState {
-    /// The step is over.
+    /// The step is complete.
     Done,
     /// The commit is at this step.
     Current,
     /// The commit failed at this step.
     Failed,
-    /// The commit has not come to this step yet.
+    /// The commit has not reached this step yet.
     #[default]
     Next,
 }
@@ -68,13 +68,13 @@ pub(super) fn steps(commit: &Commit) -> Vec<CommitStep> {
     steps
 }
 
-/// Whether a commit in this state makes no further steps.
+/// Whether this state is final.
 fn is_over(state: CommitState) -> bool {
     matches!(state, CommitState::Degraded | CommitState::Superseded | CommitState::Healthy)
 }
 
-/// The steps between the admission and a healthy commit. A commit that goes no further has only
-/// those that it made.
+/// The steps between acceptance and a healthy commit. A commit in a final state lists only the
+/// steps that it completed.
 fn rollout(commit: &Commit, is_over: bool, steps: &mut Vec<CommitStep>) {
     let times = &commit.status.timings;
     let all = [

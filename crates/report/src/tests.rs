@@ -103,7 +103,7 @@ fn status_shows_both_the_refused_and_the_running_commit() {
     assert_eq!(report.state.map(state_word), Some("Refused"));
     assert_eq!(report.problems[0].file, "apps/web.yaml");
     assert_eq!(report.running.unwrap().commit, FIRST);
-    // The source went back to the first commit: the refused commit is not reported any more.
+    // The source was reset to the first commit, so the rejected commit is no longer reported.
     cluster.source(FIRST, true);
     let report = status(cluster.state.view(), facts());
     assert_eq!((report.commit.as_deref(), report.problems.len()), (Some(FIRST), 0));
@@ -158,7 +158,7 @@ fn status_branch_shows_every_git_managed_object_but_no_secret_values() {
         &files,
         "README.md",
         expect![[r#"
-            # The cluster
+            # Cluster status
 
             ![The cluster at a glance](cluster.svg)
 
@@ -178,7 +178,7 @@ fn status_branch_shows_every_git_managed_object_but_no_secret_values() {
 
             ## Nodes
 
-            | Node | State | Pods | CPU asked for | Memory asked for |
+            | Node | State | Pods | CPU requests | Memory requests |
             |---|---|---|---|---|
             | n1 | Ready | 2 | 0.2 of 2 | 128Mi of 4Gi |
 
@@ -416,7 +416,7 @@ fn status_commit_message_has_one_line_per_state_change() {
     .assert_eq(&message);
     let since = cluster.state.view().revision();
     expect![[r#"
-        the cluster on 1a2b3c4
+        cluster status at 1a2b3c4
 
         Commit: 1a2b3c4000000000000000000000000000000002
         Cluster: test
@@ -449,7 +449,7 @@ fn git_note_reports_the_outcome_of_a_commit() {
     "#]]
     .assert_eq(&note_on(BAD));
     expect![[r#"
-        The cluster does not know 1a2b3c4.
+        Commit 1a2b3c4 is unknown to the cluster.
     "#]]
     .assert_eq(&note_on(SECOND));
 }
@@ -474,7 +474,7 @@ fn why_traces_a_container_to_its_commit_and_author() {
           says: 2/2 Complete
         - what: file
           name: apps/web.yaml:1
-          says: holds Deployment shop/web
+          says: defines Deployment shop/web
         - what: commit
           name: 9f8e7d6
           says: '“web: change 9” by Ada <ada@example.org>, Healthy'
@@ -490,23 +490,23 @@ fn why_names_the_network_policy_that_blocks_a_connection() {
     let [one, other] = ["Pod/shop/web-1-0", "Pod/shop/web-1-1"].map(|pod| view.object(&key(pod)));
     let target = |port| Target { object: other.unwrap(), port: Some(port), protocol: "TCP" };
     let why = |view: &View, port| why_connection(view, one.unwrap(), target(port)).unwrap();
-    assert_eq!(why(&view, 80)[0].says, "no NetworkPolicy refuses it");
+    assert_eq!(why(&view, 80)[0].says, "not denied by any NetworkPolicy");
     cluster.put(&json!({ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
         "metadata": { "name": "web", "namespace": "shop" },
         "spec": { "podSelector": {}, "policyTypes": ["Ingress"],
             "ingress": [{ "ports": [{ "port": 80 }] }] } }));
     let view = cluster.state.view().clone();
-    assert_eq!(why(&view, 80)[0].says, "no NetworkPolicy refuses it");
+    assert_eq!(why(&view, 80)[0].says, "not denied by any NetworkPolicy");
     expect![[r#"
         - what: connection
-          name: shop/web-1-0 to shop/web-1-1 at port 81 (TCP)
+          name: shop/web-1-0 to shop/web-1-1 on port 81 (TCP)
           says: refused
         - what: NetworkPolicy
           name: shop/web
           says: isolates shop/web-1-1, and no rule allows this connection
         - what: origin
           name: shop/web
-          says: 'no file of the repository holds it: it was made in the cluster'
+          says: not defined in the repository; created in the cluster
     "#]]
     .assert_eq(&yaml(&why(&view, 81)));
 }
@@ -526,8 +526,8 @@ fn a_connection_is_allowed_when_one_family_of_addresses_is() {
         key(&format!("Pod/shop/{name}"))
     });
     for (cidr, says) in [
-        ("10.244.0.0/16", "no NetworkPolicy refuses it"),
-        ("fd00::/96", "no NetworkPolicy refuses it"),
+        ("10.244.0.0/16", "not denied by any NetworkPolicy"),
+        ("fd00::/96", "not denied by any NetworkPolicy"),
         ("2001:db8::/32", "refused"),
     ] {
         cluster.put(&json!({ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
@@ -595,7 +595,7 @@ fn why_lists_per_node_reasons_for_a_pending_pod() {
           says: 2/2 Complete
         - what: file
           name: apps/web.yaml:1
-          says: holds Deployment shop/web
+          says: defines Deployment shop/web
         - what: commit
           name: 9f8e7d6
           says: '“web: change 9” by Ada <ada@example.org>, Healthy'
@@ -782,7 +782,7 @@ fn wait_resolves_with_the_outcome_of_the_commit_or_a_descendant() {
     let healthy = json!({ "state": "Healthy", "timings": { "seenAt": START + 90_000 } });
     cluster.commit_status(SECOND, healthy);
     assert_eq!(on(&cluster, SECOND, false).0, WaitOutcome::Healthy);
-    // The refused commit stays refused, also after later commits.
+    // The rejected commit stays rejected, even after later commits.
     assert_eq!(on(&cluster, BAD, false).0, WaitOutcome::Failed);
     // A commit that was healthy once may recover.
     let ailing = json!({
@@ -835,9 +835,10 @@ fn unreachable_voter_counts_toward_quorum_until_removed() {
         log.unwritable().unwrap_or_default()
     };
     assert_eq!([says(&[0]), says(&[0, 60, 0])], ["", ""]);
-    let lost = "nothing can be written: of 3 servers 1 can be reached, and 2 must";
+    let lost =
+        "the cluster cannot accept writes: of 3 servers, 1 can be reached; quorum requires 2";
     assert_eq!(says(&[0, 60, 60]), lost);
-    let lost = "nothing can be written: no server that leads answers; is a majority of servers up?";
+    let lost = "the cluster cannot accept writes: no leader is reachable; check that a majority of the servers is running";
     assert_eq!(LogFacts::default().unwritable().as_deref(), Some(lost));
     let mut full = servers(&[0, 0, 0]);
     full[1].impaired = true;

@@ -9,10 +9,10 @@ use state::{MAIN_SOURCE, View};
 
 use super::{cluster::running, history::state_word};
 
-/// Most levels below an object of the commit: a Deployment's pods are two levels below it.
+/// Maximum depth below an object of the commit; a Deployment's pods are two levels below it.
 const DEPTH_MAX: usize = 4;
 
-/// The commit that the cluster runs, and the tree of its objects.
+/// The applied commit and the tree of its objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TreeReport {
@@ -34,20 +34,19 @@ pub struct TreeReport {
 pub struct TreeNode {
     /// The object, for example `Deployment shop/web`.
     pub object: String,
-    /// The file and line of the object, `apps/web.yaml:1`; absent for an object that the cluster
-    /// made.
+    /// The file and line of the object, such as `apps/web.yaml:1`. Absent for objects created by
+    /// the cluster.
     #[serde(rename = "place", default, skip_serializing_if = "Option::is_none")]
     pub location: Option<String>,
     /// Whether the object is healthy.
     pub settled: bool,
     /// The state of the object: `2/2 Available`.
     pub says: String,
-    /// The source of the object; absent for the main source, and for an object that the cluster
-    /// made.
+    /// The source of the object. Absent for the main source and for objects created by the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// The full id of the commit that last changed the object; absent for an object that the
-    /// cluster made.
+    /// The full ID of the commit that last changed the object. Absent for objects created by the
+    /// cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     /// The node that a pod runs on.
@@ -58,15 +57,14 @@ pub struct TreeNode {
     pub children: Vec<TreeNode>,
 }
 
-/// The objects of the commit that runs, in the order of their keys, each with the objects that it
-/// controls.
+/// The objects of the applied commit in key order, each with the objects that it controls.
 pub fn tree(view: &View) -> TreeReport {
     let commit = running(view);
     let node = |key: &Key| match view.object(key) {
         Some(object) => node(view, object, DEPTH_MAX),
         None => TreeNode {
             object: key.to_string(),
-            says: "is not there".to_owned(),
+            says: "does not exist".to_owned(),
             ..TreeNode::default()
         },
     };
@@ -110,7 +108,7 @@ fn node(view: &View, object: &Object, depth: usize) -> TreeNode {
 /// The text that `mainstay tree` prints.
 pub fn tree_text(report: &TreeReport) -> String {
     let (Some(commit), Some(state)) = (&report.commit, report.state) else {
-        return "no commit was admitted yet\n".to_owned();
+        return "no commit has been applied yet\n".to_owned();
     };
     let id = super::cluster::short(commit);
     let mut text = format!("{id} {} “{}”\n", state_word(state), report.subject);
@@ -153,6 +151,6 @@ mod tests {
         "#]]
         .assert_eq(&tree_text(&tree(cluster.state.view())));
         let empty = tree_text(&tree(Cluster::empty().state.view()));
-        assert_eq!(empty, "no commit was admitted yet\n");
+        assert_eq!(empty, "no commit has been applied yet\n");
     }
 }

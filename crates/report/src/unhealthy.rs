@@ -43,8 +43,8 @@ pub struct HealthLine {
     /// The reason for the state, in one sentence.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// The full id of the commit that last changed the object; absent when Git does not own the
-    /// object.
+    /// The full ID of the commit that last changed the object. Absent if the object is not managed
+    /// by Git.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     /// The source of the object, if it is not the main source.
@@ -78,8 +78,8 @@ impl HealthLine {
         self.faulty && self.unavailable_since.is_some()
     }
 
-    /// As it is at a time: a workload that stays unavailable is faulty, whatever its pods say,
-    /// unless it waits for its turn.
+    /// The line at the given time: a workload that stays unavailable is faulty regardless of its
+    /// pods' status, unless it is waiting for its turn.
     pub(super) fn at(mut self, now: Timestamp) -> Self {
         let since = self.unavailable_since.as_ref().and_then(|t| t.parse::<jiff::Timestamp>().ok());
         let end = since.map(|since| Timestamp(since.as_millisecond()).plus_seconds(GRACE_SECONDS));
@@ -96,19 +96,19 @@ impl HealthLine {
         let slash = if namespace.is_empty() { "" } else { "/" };
         let mut text = format!("{kind} {namespace}{slash}{name}");
         if self.is_down() {
-            let how = if *ready == 0 { "is down" } else { "is partly down" };
+            let how = if *ready == 0 { "is down" } else { "is partially down" };
             text += &format!(" {how} ({ready}/{desired})");
         }
         text += &format!(": {state}");
         if !message.is_empty() {
-            // A container chooses its last words.
+            // A container controls its own termination message.
             text += &format!(": {}", message.trim_end().replace(char::is_control, " "));
         }
         text
     }
 }
 
-/// The workloads that no other object controls, without the parts of mainstay itself, Deployments
+/// The workloads that no other object controls, excluding mainstay's own components, Deployments
 /// first.
 pub(super) fn workloads(view: &View) -> Vec<&Object> {
     let kinds = kinds::workloads();
@@ -128,8 +128,8 @@ pub(super) fn others(view: &View) -> Vec<&Object> {
     keys.into_iter().filter_map(|key| view.object(key)).collect()
 }
 
-/// The objects among those that `includes` accepts that are faulty or unavailable. A View knows no
-/// time: [`faults_at`] leaves out the workloads that are only starting.
+/// The faulty or unavailable objects among those that `includes` accepts. A View has no clock, so
+/// [`faults_at`] removes the workloads that are only starting.
 pub(super) fn unhealthy(view: &View, includes: impl Fn(&Object) -> bool) -> Vec<HealthLine> {
     let objects = workloads(view).into_iter().chain(others(view)).filter(|o| includes(o));
     let lines = objects.map(|object| HealthLine::of(view, object));

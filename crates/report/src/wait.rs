@@ -15,7 +15,7 @@ use super::{
     unhealthy::{HealthLine, unhealthy},
 };
 
-/// Most lines about objects that are not healthy yet.
+/// Maximum lines about objects that are not healthy yet.
 const LINES_MAX: usize = 20;
 
 /// The outcome of a wait so far.
@@ -26,7 +26,7 @@ pub enum WaitOutcome {
     Pending,
     /// The commit, or a later commit, is healthy.
     Healthy,
-    /// The commit was refused or failed, or a later commit replaced it and failed.
+    /// The commit was rejected or failed, or a later commit replaced it and failed.
     Failed,
 }
 
@@ -44,7 +44,7 @@ pub struct WaitReport {
     pub by: Option<String>,
     /// The state of that commit, in one sentence.
     pub message: String,
-    /// The problems for which the commit was refused.
+    /// The problems for which the commit was rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// The objects that are not healthy yet, a line for each.
@@ -71,7 +71,7 @@ pub fn wait_on(view: &View, commit: &CommitName, follows: bool) -> WaitReport {
         (_, Some(head)) => report_of(head, WaitOutcome::Pending),
         (Some(wanted), None) => report_of(wanted, WaitOutcome::Pending),
         (None, None) => WaitReport {
-            message: format!("{} was not seen at the source yet", commit.id.short()),
+            message: format!("{} has not been seen at the source yet", commit.id.short()),
             ..WaitReport::default()
         },
     };
@@ -99,8 +99,8 @@ fn first_down(view: &View, source: &str) -> Option<HealthLine> {
     unhealthy(view, is_own).into_iter().find(HealthLine::is_down)
 }
 
-/// The state of a wait for the rollout of `commit` alone. `carrier` is the later commit with which
-/// it was admitted, if it was pushed together with others.
+/// The state of a wait for only the rollout of `commit`. `carrier` is the later commit with which
+/// it was applied, if it was pushed together with others.
 pub fn wait_on_rollout(
     view: &View,
     commit: &CommitName,
@@ -117,16 +117,16 @@ pub fn wait_on_rollout(
     let decisive = std::iter::successors(first, successor).last();
     let Some((decisive, rollout)) = decisive.and_then(|c| Some((c, c.status.rollout.as_ref()?)))
     else {
-        // The commit is unknown, refused or held, or an earlier release admitted it.
+        // The commit is unknown, rejected or held, or an earlier release applied it.
         return wait_on(view, commit, carrier.is_some());
     };
     let (outcome, text) = match rollout.state {
         RolloutState::Complete => (WaitOutcome::Healthy, "is complete".to_owned()),
         RolloutState::Progressing if rollout.message.is_empty() => {
-            (WaitOutcome::Pending, "has begun".to_owned())
+            (WaitOutcome::Pending, "has started".to_owned())
         }
         RolloutState::Progressing => {
-            (WaitOutcome::Pending, format!("waits for {}", rollout.message))
+            (WaitOutcome::Pending, format!("is waiting for {}", rollout.message))
         }
         RolloutState::Failed if decisive.status.failure.is_some() => {
             (WaitOutcome::Failed, format!("failed: {}", decisive.status.message))
@@ -143,9 +143,9 @@ pub fn wait_on_rollout(
     WaitReport { commit: commit.id.to_string(), ..report }
 }
 
-/// Whether a commit was refused, or was not healthy within its deadline. A revert that repairs the
-/// cluster does not change that: the person who deployed the commit must learn of the failure. A
-/// commit that was healthy once may recover, so it has not failed.
+/// Whether a commit was rejected or did not become healthy within its deadline. A revert that
+/// repairs the cluster does not change that: the user who deployed the commit must learn of the
+/// failure. A commit that was healthy once may recover, so it has not failed.
 fn has_failed(commit: &Commit) -> bool {
     let timings = &commit.status.timings;
     match commit.status.state {

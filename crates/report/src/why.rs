@@ -12,14 +12,14 @@ use state::View;
 
 use super::{cluster::short, files::pod_line, history::state_word};
 
-/// Most pods of a workload that are explained; the other pods have a `why` of their own.
+/// Maximum pods explained per workload; the others can be queried with their own `why`.
 const PODS_MAX: usize = 20;
-/// Most nodes that are named for one reason; the other nodes are counted.
+/// Maximum nodes listed for one reason; the others are counted.
 const NODES_MAX: usize = 3;
-/// Most warnings about one object.
+/// Maximum warnings about one object.
 const WARNINGS_MAX: usize = 5;
 
-/// One step of the way from a container to the commit's author.
+/// One step in the chain from a container to the commit's author.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct WhyStep {
@@ -140,7 +140,7 @@ fn container(status: &ContainerStatus) -> String {
         let words = [waiting.reason.clone(), waiting.message.clone()];
         format!("waiting: {}", words.into_iter().flatten().collect::<Vec<_>>().join(": "))
     } else if let Some(ended) = &state.terminated {
-        format!("ended with exit code {}", ended.exit_code)
+        format!("exited with code {}", ended.exit_code)
     } else {
         "not created yet".to_owned()
     };
@@ -148,11 +148,11 @@ fn container(status: &ContainerStatus) -> String {
         says += ", not ready";
     }
     if status.restart_count > 0 {
-        says += &format!(", started again {} times", status.restart_count);
+        says += &format!(", restarted {} times", status.restart_count);
     }
     let last = status.last_state.as_ref().and_then(|s| s.terminated.as_ref());
     if let Some(last) = last {
-        let reason = last.reason.as_deref().unwrap_or("ended");
+        let reason = last.reason.as_deref().unwrap_or("terminated");
         says += &format!(", last: {reason} with exit code {}", last.exit_code);
     }
     format!("{says} ({})", status.image)
@@ -184,14 +184,14 @@ fn warnings(view: &View, object: &Object, steps: &mut Vec<WhyStep>) {
 /// The line of the file, the commit and its author.
 pub(super) fn origin(view: &View, object: &Object, steps: &mut Vec<WhyStep>) {
     let Some(origin) = view.origin(object.key()) else {
-        let says = "no file of the repository holds it: it was made in the cluster";
+        let says = "not defined in the repository; created in the cluster";
         steps.push(step("origin", name(object), says));
         return;
     };
     let location = format!("{}:{}", origin.file, origin.line);
-    steps.push(step("file", location, format!("holds {}", object.key())));
+    steps.push(step("file", location, format!("defines {}", object.key())));
     if let Some(made_by) = &origin.made_by {
-        let says = format!("made {} out of that", object.key());
+        let says = format!("generated {} from that file", object.key());
         steps.push(step("kustomization", made_by.clone(), says));
     }
     let says = match view.commit_of(&origin.source, &origin.commit) {

@@ -1,4 +1,4 @@
-//! The series of kube-state-metrics for StatefulSets, DaemonSets, Jobs, CronJobs and claims.
+//! The kube-state-metrics series for StatefulSets, DaemonSets, Jobs, CronJobs and PVCs.
 
 use health::count;
 use k8s_openapi::{

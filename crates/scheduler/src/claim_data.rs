@@ -1,22 +1,22 @@
-//! Where the data of claims are: on a node, in a node's trash, or missing.
+//! Locates the data of PVCs: on a node, in a node's trash, or missing.
 //!
-//! The scheduler and the controller of claims both ask here, so that no pod gets an empty volume in
-//! place of data that should be there (docs/adr/0072-volume-trash.md).
+//! The scheduler and the PVC controller both use this module, so that no pod gets an empty volume
+//! in place of data that should exist (docs/adr/0072-volume-trash.md).
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use model::{
-    CommitRange, Key, LOCAL_DRIVER, NodeName, Object, TrashedFolder, VOLUME_DELETED_BY,
-    VOLUME_NODE, VolumeFolder,
+    CommitRange, Key, LOCAL_DRIVER, NodeName, Object, TrashedDir, VOLUME_DELETED_BY, VOLUME_NODE,
+    VolumeDir,
 };
 use state::View;
 
-/// The id of a volume's folder; `None` for a volume that is not a folder of a node.
-pub fn folder_id(volume: &PersistentVolume) -> Option<&str> {
+/// The id of a volume's directory; `None` for a volume that is not a directory on a node.
+pub fn directory_id(volume: &PersistentVolume) -> Option<&str> {
     let csi = volume.spec.as_ref()?.csi.as_ref().filter(|csi| csi.driver == LOCAL_DRIVER)?;
     Some(&csi.volume_handle)
 }
 
-/// The claim that a volume is bound to or reserved for.
+/// The PVC that a volume is bound to or reserved for.
 pub fn claim_of(volume: &PersistentVolume) -> Option<Key> {
     let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
     Some(Key::of::<PersistentVolumeClaim>(claim.namespace.as_deref()?, claim.name.as_deref()?))
@@ -27,20 +27,20 @@ fn listed(node: &Node) -> impl Iterator<Item = &str> {
     names.map(String::as_str)
 }
 
-/// The ids of the folders on a node, without those in its trash.
+/// The ids of the directories on a node, excluding those in its trash.
 pub fn held(node: &Node) -> impl Iterator<Item = &str> {
     listed(node).filter_map(|name| Some(name.strip_prefix(LOCAL_DRIVER)?.rsplit_once('/')?.1))
 }
 
-/// The folders with a claim's data for which this cluster has no volume: an earlier cluster created
-/// them.
+/// The directories with a PVC's data for which this cluster has no volume: a previous cluster
+/// created them.
 pub fn folders<'a>(
     view: &'a View,
     claim: &'a Key,
-) -> impl Iterator<Item = (NodeName, VolumeFolder)> + 'a {
+) -> impl Iterator<Item = (NodeName, VolumeDir)> + 'a {
     view.list::<Node>(None).flat_map(move |(object, node)| {
         let held = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
-        let folders = held.filter_map(|name| name.parse::<VolumeFolder>().ok());
+        let folders = held.filter_map(|name| name.parse::<VolumeDir>().ok());
         let left = folders.filter(move |folder| {
             folder.is_of(claim) && view.object(&volume_of(&folder.id)).is_none()
         });
@@ -48,56 +48,56 @@ pub fn folders<'a>(
     })
 }
 
-/// The volume for a folder.
+/// The volume for a directory.
 pub fn volume_of(folder: &str) -> Key {
     Key::of::<PersistentVolume>("", &format!("pvc-{folder}"))
 }
 
-/// The folders in the trash of a node.
-pub fn trash_of(node: &Node) -> impl Iterator<Item = TrashedFolder> {
-    listed(node).filter_map(TrashedFolder::parse)
+/// The directories in the trash of a node.
+pub fn trash_of(node: &Node) -> impl Iterator<Item = TrashedDir> {
+    listed(node).filter_map(TrashedDir::parse)
 }
 
-/// The folders in the trash of all nodes, each with its node.
-pub fn trash(view: &View) -> impl Iterator<Item = (&Object, TrashedFolder)> {
+/// The directories in the trash of all nodes, each with its node.
+pub fn trash(view: &View) -> impl Iterator<Item = (&Object, TrashedDir)> {
     let nodes = view.list::<Node>(None);
     nodes.flat_map(|(object, node)| trash_of(node).map(move |trashed| (object, trashed)))
 }
 
-/// The reason why the data of a volume are missing, with advice; `None` when they are on their node
-/// or in its trash, or when the volume has had no data yet.
+/// The reason why a volume's data is missing, with advice; `None` when it is on its node or in the
+/// node's trash, or when the volume has had no data yet.
 pub fn missing(view: &View, volume: &Object) -> Option<String> {
-    let (id, name) = (folder_id(volume.view()?)?, volume.annotation(VOLUME_NODE)?);
-    let advice =
-        "restore a backup with `mainstay volume restore`, or delete the claim to start empty";
+    let (id, name) = (directory_id(volume.view()?)?, volume.annotation(VOLUME_NODE)?);
+    let advice = "restore a backup with `mainstay volume restore`, or delete the PVC to start with an empty volume";
     let Some(node) = view.get::<Node>("", name) else {
         return Some(format!(
-            "its data are on node {name}, which was deleted: let a machine of that name join; \
-             then, if the disk is lost, {advice}"
+            "its data is on node {name}, which was deleted; join a node with that name, then, if the disk is \
+             lost, {advice}"
         ));
     };
     let is_there = held(node).any(|other| other == id)
         || trash_of(node).any(|trashed| trashed.folder.id == id);
-    (!is_there)
-        .then(|| format!("its data are missing from node {name}: mount their disk, {advice}"))
+    (!is_there).then(|| {
+        format!("its data is missing from node {name}; mount the disk that contains it, {advice}")
+    })
 }
 
-/// The reason why a claim cannot get a new, empty folder, with advice.
+/// The reason why a PVC cannot get a new, empty directory, with advice.
 pub fn unprovisionable(claim: &PersistentVolumeClaim) -> Option<String> {
     let spec = claim.spec.as_ref()?;
     if spec.volume_mode.as_deref() == Some("Block") {
-        let text = "a folder of a node cannot be a block device: create a PersistentVolume with \
-                    `local` and volumeMode: Block";
+        let text = "a directory on a node cannot be used as a block device; create a PersistentVolume with `local` and \
+             volumeMode: Block";
         return Some(text.to_owned());
     }
     let source = data_source(claim)?;
     Some(format!(
-        "nothing fills a volume from its data source, {source}: reserve a PersistentVolume with \
-         the data for the claim, or remove dataSource and dataSourceRef to start empty"
+        "cannot populate a volume from data source {source}; reserve a PersistentVolume that contains the data \
+         for this PVC, or remove dataSource and dataSourceRef to start with an empty volume"
     ))
 }
 
-/// The kind and name of the object from which a claim wants its first data.
+/// The kind and name of a PVC's data source.
 pub(super) fn data_source(claim: &PersistentVolumeClaim) -> Option<String> {
     let spec = claim.spec.as_ref()?;
     let new = spec.data_source_ref.as_ref().map(|source| (&source.kind, &source.name));
@@ -105,25 +105,25 @@ pub(super) fn data_source(claim: &PersistentVolumeClaim) -> Option<String> {
     new.or(old).map(|(kind, name)| format!("{kind} {name}"))
 }
 
-/// Data that still exist although a commit has deleted their claim.
+/// Data that still exists although a commit has deleted its PVC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedData {
-    /// The claim.
+    /// The PVC.
     pub claim: Key,
-    /// The name of the PersistentVolume, which is gone when the data are in the trash.
+    /// The name of the PersistentVolume, which no longer exists when the data is in the trash.
     pub volume: String,
-    /// The commits that deleted the claim.
+    /// The commits that deleted the PVC.
     pub deleted_by: CommitRange,
 }
 
-/// All data whose claims commits have deleted: in volumes, and in the trash of nodes.
+/// All data whose PVCs were deleted by commits: in volumes, and in the trash of nodes.
 pub fn deleted(view: &View) -> impl Iterator<Item = DeletedData> {
     let in_volumes = view.list::<PersistentVolume>(None).filter_map(|(object, volume)| {
         let deleted_by = CommitRange::parse(object.annotation(VOLUME_DELETED_BY)?)?;
         let (claim, volume) = (claim_of(volume)?, object.key().name.to_string());
         Some(DeletedData { claim, volume, deleted_by })
     });
-    let in_trash = trash(view).filter_map(|(_, TrashedFolder { folder, deleted_by, .. })| {
+    let in_trash = trash(view).filter_map(|(_, TrashedDir { folder, deleted_by, .. })| {
         Some(DeletedData {
             deleted_by: deleted_by?,
             claim: Key::of::<PersistentVolumeClaim>(&folder.namespace, &folder.claim),
@@ -133,8 +133,8 @@ pub fn deleted(view: &View) -> impl Iterator<Item = DeletedData> {
     in_volumes.chain(in_trash)
 }
 
-/// The name of the volume that a claim without one gets back, because an admitted commit has
-/// reverted its deletion. Data of the claim that are on a node and not in the trash come first.
+/// The name of the volume that an unbound PVC gets back because an applied commit has reverted its
+/// deletion. Data of the PVC that is on a node and not in the trash takes precedence.
 pub fn restored(view: &View, claim: &Key) -> Option<String> {
     let candidates: Vec<DeletedData> = deleted(view).filter(|data| data.claim == *claim).collect();
     if candidates.is_empty() || folders(view, claim).next().is_some() {

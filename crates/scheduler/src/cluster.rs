@@ -14,7 +14,7 @@ use super::{
     demand::{PodDemand, Share},
     filter,
     node::{NodeFacts, NodeState},
-    node_index::{Heads, NodeIndex, PodGroups, crowd_name},
+    node_index::{Heads, NodeIndex, PodGroups, equivalence_key},
     pod_affinity::PodAffinityRules,
     score,
     score_cache::ScoreCache,
@@ -22,7 +22,7 @@ use super::{
     volumes::{ClaimUse, claims},
 };
 
-/// Most equally good nodes for which the choice hashes the whole names; with more nodes, that would
+/// Maximum tied nodes for which the tie-break hashes the full names; with more nodes, that would
 /// take longer than all other steps.
 const DRAWN_BY_NAME_MAX: usize = 64;
 
@@ -35,7 +35,7 @@ struct Placement {
     who: Arc<Neighbour>,
     heads: Heads,
     priority: i32,
-    /// The claims of the pod's volumes.
+    /// The PVCs of the pod's volumes.
     claims: Vec<Key>,
 }
 
@@ -101,12 +101,12 @@ impl Cluster {
         self.claims.follow(view);
     }
 
-    /// Reads the claims, volumes and classes of a view, and keeps the nodes and all pods.
+    /// Reads the PVCs, volumes and StorageClasses of a view, and keeps the nodes and all pods.
     pub fn follow_storage(&mut self, view: &View) {
         self.claims.follow(view);
     }
 
-    /// Updates one object; `None` when it is gone.
+    /// Updates one object; `None` when it was deleted.
     fn put(&mut self, key: &Key, object: Option<&Object>) {
         if key.is::<Pod>() {
             self.put_pod(key, object);
@@ -129,7 +129,7 @@ impl Cluster {
         }
     }
 
-    /// Updates one pod, also with an assumed state; `None` when it is gone.
+    /// Updates one pod, including an assumed one; `None` when it was deleted.
     pub(super) fn put_pod(&mut self, key: &Key, object: Option<&Object>) {
         let placement = object.and_then(|pod| {
             let node = pod.view::<Pod>()?.spec.as_ref()?.node_name.as_deref()?;
@@ -178,7 +178,7 @@ impl Cluster {
         self.node_index.expect(who.affinity.keys());
         Some(Placement {
             node: self.node_index.place_of(node),
-            crowd: crowd_name(&who, demand.spec),
+            crowd: equivalence_key(&who, demand.spec),
             who,
             heads: Heads::one(pod.is_terminating()),
             priority: demand.spec.priority.unwrap_or(0),
@@ -223,7 +223,7 @@ impl Cluster {
         Some(self.claims.needs(pod).map(|volumes| PodDemand { volumes, ..demand }))
     }
 
-    /// The reason why each node refuses a pod, by node; the text is empty for a node that can take
+    /// The reason why each node rejects a pod, by node; the text is empty for a node that can run
     /// the pod.
     pub fn refusals(&mut self, pod: &Object) -> Vec<(NodeName, String)> {
         let Some(demand) = self.demand(pod) else { return Vec::new() };
@@ -294,7 +294,7 @@ fn draw(uid: &str, node_index: &NodeIndex, nodes: &[usize]) -> Option<usize> {
     }
 }
 
-/// The reasons why a node cannot take a pod; empty when it can. The first filter that refuses gives
+/// The reasons why a node cannot run a pod; empty when it can. The first filter that fails gives
 /// the reason, as in Kubernetes.
 fn reasons(
     demand: &PodDemand<'_>,

@@ -20,10 +20,10 @@ const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 type Filter = fn(&PodDemand<'_>, &NodeState) -> Option<String>;
 
 /// The filters that depend only on the pod and the node, so that no eviction changes their result.
-/// As in Kubernetes, the first filter that refuses gives the reason.
-const FILTERS: &[Filter] = &[is_cordoned, has_another_name, is_tainted, is_unlike, lacks_volumes];
+/// As in Kubernetes, the first filter that fails gives the reason.
+const FILTERS: &[Filter] = &[is_cordoned, has_another_name, is_tainted, is_unlike, missing_volumes];
 
-/// The reason why a node refuses a pod, regardless of the other pods there.
+/// The reason why a node rejects a pod, regardless of the other pods there.
 pub(super) fn refusal(demand: &PodDemand<'_>, node: &NodeState) -> Option<String> {
     FILTERS.iter().find_map(|filter| filter(demand, node))
 }
@@ -54,11 +54,11 @@ fn is_unlike(demand: &PodDemand<'_>, node: &NodeState) -> Option<String> {
     (!matches_affinity(demand.spec, node)).then(|| text.to_owned())
 }
 
-fn lacks_volumes(demand: &PodDemand<'_>, node: &NodeState) -> Option<String> {
+fn missing_volumes(demand: &PodDemand<'_>, node: &NodeState) -> Option<String> {
     volumes::refusal(&demand.volumes, node)
 }
 
-/// Whether a node with this load has enough room for a pod.
+/// Whether a node with this load has enough capacity for a pod.
 pub(super) fn has_capacity(demand: &PodDemand<'_>, node: &NodeState, load: &Load) -> bool {
     let (requested, all, used) = (&demand.share.requests, &node.facts.allocatable, &load.requested);
     load.pods < node.facts.pods_max
@@ -68,7 +68,7 @@ pub(super) fn has_capacity(demand: &PodDemand<'_>, node: &NodeState, load: &Load
             || insufficient_resources(demand, node, load).is_empty())
 }
 
-/// The resources that a node with this load lacks for a pod.
+/// The resources that are insufficient for a pod on a node with this load.
 pub(super) fn insufficient_resources(
     demand: &PodDemand<'_>,
     node: &NodeState,

@@ -1,10 +1,10 @@
-//! The scheduler: finds the nodes that can take a pod and scores them, or explains why no node can.
+//! The scheduler: finds the nodes that can run a pod and scores them, or explains why no node can.
 //!
-//! In: a pod and a [`View`] (or a [`Cluster`] from a View, to place many pods together). Out: the
-//! name of a node, or the reason ([`Why`]) in Kubernetes' words; for a pod that fits nowhere, the
-//! [`PreemptionCandidate`] where evicting pods of lower priority would make it fit; for a running
-//! pod, a node that would spread the load more evenly. `controllers::cluster` calls; nothing here
-//! writes, evicts, or reads a clock. The same View and pod give the same node.
+//! Input: a pod and a [`View`] (or a [`Cluster`] built from a View, to place many pods together).
+//! Output: the name of a node, or the reason ([`Why`]) in Kubernetes' wording; for a pod that fits
+//! nowhere, the [`PreemptionCandidate`] where evicting lower-priority pods would make it fit; for a
+//! running pod, a node that would spread the load more evenly. Called by `controllers::cluster`;
+//! this crate never writes, evicts, or reads a clock. The same View and pod give the same node.
 
 pub mod claim_data;
 mod cluster;

@@ -11,7 +11,7 @@ use super::{
     request::Amounts,
 };
 
-/// Most pods on a node that does not set a limit (Kubernetes' default of `maxPods`).
+/// Maximum pods on a node that does not set a limit (Kubernetes' default for `maxPods`).
 const PODS_MAX: i64 = 110;
 
 /// The resources that the pods on a node use.

@@ -1,5 +1,5 @@
-//! How the nodes suit pods with the same conditions, as far as this depends on the nodes and their
-//! free resources.
+//! How well each node fits pods with the same requirements, as far as this depends on the nodes and
+//! their free resources.
 
 use std::fmt::Write as _;
 
@@ -57,11 +57,11 @@ impl NodeFit {
     }
 }
 
-/// The conditions of a pod for nodes, as a text: pods with the same text suit the same nodes.
-pub(super) fn wishes(demand: &PodDemand<'_>) -> String {
+/// A pod's node requirements as a string: pods with the same string fit the same nodes.
+pub(super) fn requirements_key(demand: &PodDemand<'_>) -> String {
     let (spec, share) = (demand.spec, &demand.share);
     let affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
-    let rules = (&spec.node_name, &spec.node_selector, &spec.tolerations, affinity);
+    let rules = (&spec.node_name, &spec.node_selector, &spec.os, &spec.tolerations, affinity);
     let mut text = serde_json::to_string(&rules).unwrap_or_default();
     let amounts = [&share.requests, &share.assumed];
     for (what, amount) in amounts.into_iter().flat_map(|amounts| amounts.each()) {

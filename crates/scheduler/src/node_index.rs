@@ -109,7 +109,7 @@ impl Heads {
 
 /// Pods with the same effect on other pods, by node.
 #[derive(Clone, Debug)]
-pub(super) struct Crowd {
+pub(super) struct PodEquivalenceClass {
     pub(super) who: Arc<Neighbour>,
     pub(super) on: BTreeMap<usize, Heads>,
 }
@@ -117,9 +117,9 @@ pub(super) struct Crowd {
 /// All pods that have a node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PodGroups {
-    /// By [`crowd_name`].
-    all: BTreeMap<Arc<str>, Crowd>,
-    /// The crowds whose pods set conditions for other pods.
+    /// By [`equivalence_key`].
+    all: BTreeMap<Arc<str>, PodEquivalenceClass>,
+    /// The groups whose pods set constraints for other pods.
     choosy: BTreeSet<Arc<str>>,
 }
 
@@ -128,7 +128,7 @@ impl PodGroups {
         let crowd = self
             .all
             .entry(name.clone())
-            .or_insert_with(|| Crowd { who: who.clone(), on: BTreeMap::new() });
+            .or_insert_with(|| PodEquivalenceClass { who: who.clone(), on: BTreeMap::new() });
         let there = crowd.on.entry(node).or_default();
         there.all += heads.all;
         there.leaving += heads.leaving;
@@ -143,12 +143,12 @@ impl PodGroups {
         }
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = &Crowd> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &PodEquivalenceClass> {
         self.all.values()
     }
 
-    /// All crowds that can matter to a pod whose conditions only concern pods of the same owner.
-    pub(super) fn around(&self, pod: &Neighbour) -> Vec<&Crowd> {
+    /// All groups that can matter to a pod whose constraints concern only pods of the same owner.
+    pub(super) fn around(&self, pod: &Neighbour) -> Vec<&PodEquivalenceClass> {
         let prefix = owner_prefix(&pod.namespace, &pod.owner);
         let is_own = |name: &str| !pod.owner.is_empty() && name.starts_with(&prefix);
         let own = self.all.range::<str, _>((Bound::Included(&*prefix), Bound::Unbounded));
@@ -162,8 +162,8 @@ fn owner_prefix(namespace: &str, owner: &str) -> String {
     format!("{namespace}\n{owner}\n")
 }
 
-/// The name of the crowd of a pod: pods with the same effect on other pods have the same name.
-pub(super) fn crowd_name(pod: &Neighbour, spec: &PodSpec) -> Arc<str> {
+/// The name of a pod's group: pods with the same effect on other pods have the same name.
+pub(super) fn equivalence_key(pod: &Neighbour, spec: &PodSpec) -> Arc<str> {
     let mut name = owner_prefix(&pod.namespace, &pod.owner);
     for (label, value) in &pod.labels {
         for part in [label, "=", value, "\n"] {

@@ -9,7 +9,7 @@ use super::{
     demand::PodDemand,
     filter,
     node::NodeState,
-    node_index::{Crowd, Heads, NodeIndex, PodGroups},
+    node_index::{Heads, NodeIndex, PodEquivalenceClass, PodGroups},
     score::SCORE_MAX,
     terms::{Alike, Constraint, Neighbour},
     topology::Tally,
@@ -88,8 +88,8 @@ impl PodAffinityRules {
     fn refresh(&mut self, node_index: &NodeIndex, pod_groups: &PodGroups) {
         let by_owner = |spread: &Spread| matches!(spread.constraint.alike, Alike::Owned(_));
         let is_modest = self.pod.affinity.is_empty() && self.spreads().all(by_owner);
-        // There may be many crowds, but only a few matter to a pod without conditions.
-        let pod_groups: Vec<&Crowd> =
+        // There may be many groups, but only a few matter to a pod without constraints.
+        let pod_groups: Vec<&PodEquivalenceClass> =
             if is_modest { pod_groups.around(&self.pod) } else { pod_groups.all().collect() };
         for crowd in pod_groups {
             crowd
@@ -114,11 +114,11 @@ impl PodAffinityRules {
         heads: Heads,
     ) {
         let (pod, namespaces) = (self.pod.clone(), &node_index.namespaces);
-        let wishes = &pod.affinity;
-        if wishes.near.iter().all(|term| term.means(other, namespaces)) {
+        let requirements_key = &pod.affinity;
+        if requirements_key.near.iter().all(|term| term.means(other, namespaces)) {
             self.near.iter_mut().for_each(|tally| tally.add(node, heads.all));
         }
-        for (term, tally) in wishes.apart.iter().zip(&mut self.apart) {
+        for (term, tally) in requirements_key.apart.iter().zip(&mut self.apart) {
             if term.means(other, namespaces) {
                 tally.add(node, heads.all);
             }
@@ -129,7 +129,7 @@ impl PodAffinityRules {
         let mut like = |weight: i64, key: &str| {
             raise(&mut self.liked, node_index, key, node, weight * heads.all);
         };
-        for (weight, term) in &wishes.preferred {
+        for (weight, term) in &requirements_key.preferred {
             if term.means(other, namespaces) {
                 like(*weight, &term.topology_key);
             }

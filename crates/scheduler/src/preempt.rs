@@ -49,7 +49,7 @@ impl Budget {
 pub struct PreemptionCandidate<'a> {
     /// The node.
     pub node: NodeName,
-    /// The pods to evict; empty when the pods that are already leaving make enough room.
+    /// The pods to evict; empty when the pods that are already terminating free enough capacity.
     pub victims: Vec<&'a Object>,
 }
 
@@ -88,8 +88,8 @@ impl<'a> Preemption<'a> {
         Self { view, tenants: BTreeMap::new(), budgets }
     }
 
-    /// The node that gets room for a pod by evicting the fewest and least important pods. `None`
-    /// when no eviction would help.
+    /// The node on which a pod fits after evicting the fewest and least important pods. `None` when
+    /// no eviction would help.
     pub fn find_preemption(
         &mut self,
         cluster: &mut Cluster,
@@ -133,8 +133,8 @@ impl<'a> Preemption<'a> {
         }
     }
 
-    /// The cost of making room on one node; `None` when evicting all pods of lower priority would
-    /// not be enough.
+    /// The cost of preemption on one node; `None` when evicting all lower-priority pods would not
+    /// be enough.
     fn cost(&self, demand: &PodDemand<'_>, mut trial: Trial<'_>) -> Option<Cost> {
         let priority = demand.spec.priority.unwrap_or(0);
         let tenants = self.tenants.get(&trial.node.name)?;
@@ -196,7 +196,7 @@ impl<'a> Preemption<'a> {
         beyond
     }
 
-    /// Marks pods as leaving and subtracts them from their budgets.
+    /// Marks pods as terminating and subtracts them from their budgets.
     fn evict(&mut self, node: &NodeName, victims: &[usize]) -> Vec<&'a Object> {
         let Some(tenants) = self.tenants.get_mut(node) else { return Vec::new() };
         let mut evicted = Vec::new();

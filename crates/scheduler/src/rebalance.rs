@@ -13,7 +13,7 @@ use super::{
 /// other node: a smaller difference is not worth the pod's restart.
 const USE_FACTOR: i64 = 2;
 
-/// The least difference in use, in thousandths of CPU and memory together: nodes that differ by
+/// The minimum difference in usage, in thousandths of CPU and memory together: nodes that differ by
 /// less may have the same score, and the next pod may get the node that the last one left.
 const USE_DIFFERENCE_MIN: i64 = 40;
 

@@ -71,7 +71,7 @@ fn least_allocated(demand: &PodDemand<'_>, node: &NodeState) -> i64 {
 
 /// How similar the used shares of CPU and memory are.
 fn balanced(demand: &PodDemand<'_>, node: &NodeState) -> i64 {
-    // In millionths, so that the log contains no floating-point numbers.
+    // In millionths, so that the Raft log contains no floating-point numbers.
     const WHOLE: i128 = 1_000_000;
     let share = |all: i64, used: i64| {
         if all <= 0 { WHOLE } else { (i128::from(used) * WHOLE / i128::from(all)).min(WHOLE) }

@@ -1,22 +1,22 @@
-//! Remembers how nodes suit earlier pods, so that similar pods are placed at once.
+//! Caches how well nodes fit earlier pods, so that similar pods are placed quickly.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     demand::PodDemand,
     filter,
-    node_fit::{NodeFit, wishes},
-    node_index::{Heads, NodeIndex, PodGroups, crowd_name},
+    node_fit::{NodeFit, requirements_key},
+    node_index::{Heads, NodeIndex, PodGroups, equivalence_key},
     pod_affinity::PodAffinityRules,
     score,
     terms::{Neighbour, topology_keys},
 };
 
-/// Most kinds of pods that are remembered (about 200 KiB each with 5,000 nodes); for one more, the
-/// memory starts anew.
+/// Maximum kinds of pods that are cached (about 200 KiB each with 5,000 nodes); one more resets the
+/// cache.
 const KINDS_MAX: usize = 128;
 
-/// Most pods that may start or end before the memory starts anew.
+/// Maximum pods that can start or terminate before the cache is reset.
 const STEPS_MAX: usize = 8192;
 
 /// A change of the number of pods on a node.
@@ -27,7 +27,7 @@ struct Step {
     heads: Heads,
 }
 
-/// A remembered value, with the number of steps that it includes.
+/// A cached value, with the number of steps that it includes.
 #[derive(Clone, Debug)]
 struct Memo<T> {
     value: T,
@@ -71,17 +71,17 @@ impl ScoreCache {
         node_index: &mut NodeIndex,
         pod_groups: &PodGroups,
     ) -> (&NodeFit, &mut AffinityState) {
-        let (wishes, signature) = (wishes(demand), PodSignature::of(demand));
+        let (requirements_key, signature) = (requirements_key(demand), PodSignature::of(demand));
         node_index.expect(topology_keys(demand.spec, &signature.who));
         let node_index = &*node_index;
         let is_full = |known: bool, number: usize| !known && number >= KINDS_MAX;
-        if is_full(self.standings.contains_key(&wishes), self.standings.len())
+        if is_full(self.standings.contains_key(&requirements_key), self.standings.len())
             || is_full(self.outlooks.contains_key(&signature.name), self.outlooks.len())
         {
             self.forget();
         }
         let steps = self.steps.len();
-        let node_fit = self.standings.entry(wishes).or_insert_with(|| {
+        let node_fit = self.standings.entry(requirements_key).or_insert_with(|| {
             let value = NodeFit::of(demand, node_index);
             Memo { value, steps }
         });
@@ -106,7 +106,7 @@ impl ScoreCache {
     }
 }
 
-/// The group of a pod: pods of one group have the same outlook.
+/// The signature of a pod: pods with the same signature have the same scheduling results.
 struct PodSignature {
     name: String,
     who: Arc<Neighbour>,
@@ -115,11 +115,11 @@ struct PodSignature {
 impl PodSignature {
     fn of(demand: &PodDemand<'_>) -> Self {
         let who = Arc::new(Neighbour::of(demand.object, demand.spec));
-        let mut name = crowd_name(&who, demand.spec).to_string();
+        let mut name = equivalence_key(&who, demand.spec).to_string();
         let spec = demand.spec;
         if spec.topology_spread_constraints.is_some() || filter::selects_nodes(spec) {
             // The constraints only count nodes on which the pod may run.
-            name.push_str(&wishes(demand));
+            name.push_str(&requirements_key(demand));
             let spread = serde_json::to_string(&spec.topology_spread_constraints);
             name.push_str(&spread.unwrap_or_default());
         }

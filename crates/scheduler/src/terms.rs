@@ -186,9 +186,9 @@ pub(super) struct Constraint {
     pub(super) domains_min: usize,
     /// Whether the constraint excludes nodes, rather than only preferring others.
     pub(super) is_hard: bool,
-    /// Whether nodes count that the pod's own selector or affinity excludes.
+    /// Whether to count nodes that the pod's own selector or affinity excludes.
     pub(super) ignores_affinity: bool,
-    /// Whether nodes count whose taints the pod does not tolerate.
+    /// Whether to count nodes whose taints the pod does not tolerate.
     pub(super) ignores_taints: bool,
     pub(super) alike: Alike,
 }

@@ -173,6 +173,15 @@ fn node_affinity_soft_taints_and_image_locality_select_the_node() {
 }
 
 #[test]
+fn cached_results_are_not_shared_between_operating_systems() {
+    let linux = json!({ "metadata": { "labels": { "kubernetes.io/os": "linux" } } });
+    let state = state(vec![node("a", "2", linux)]);
+    let cluster = &mut Cluster::of(state.view());
+    assert!(cluster.place(&admitted(pod("p", json!({})))).is_ok());
+    assert!(cluster.place(&admitted(pod("q", json!({ "os": { "name": "windows" } })))).is_err());
+}
+
+#[test]
 fn windows_pods_are_scheduled_only_to_windows_nodes() {
     let of = |os: &str| json!({ "metadata": { "labels": { "kubernetes.io/os": os } } });
     let windows = || pod("p", json!({ "os": { "name": "windows" } }));

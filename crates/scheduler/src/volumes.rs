@@ -1,8 +1,8 @@
-//! The nodes that can give a pod its volumes.
+//! The nodes that can provide a pod's volumes.
 //!
 //! The rules are Kubernetes' (kubernetes.io/docs/concepts/storage/persistent-volumes): a pod runs
-//! where the volume of its claim is. A claim that waits for its first consumer allows all nodes
-//! that can get a volume. A claim that a single node may mount keeps its pods on one node.
+//! where the volume of its PVC is. A PVC that waits for its first consumer allows all nodes that
+//! can get a volume. A PVC that only a single node can mount keeps its pods on one node.
 
 use std::collections::BTreeMap;
 
@@ -22,21 +22,21 @@ use state::View;
 pub use super::claim_data::{folders, volume_of};
 use super::{claim_data, filter, node::NodeState};
 
-/// The annotation of the default class, for claims without a class.
+/// The annotation of the default StorageClass, for PVCs without a class.
 pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 /// The modes for access from several nodes.
 const SHARED: [&str; 2] = ["ReadWriteMany", "ReadOnlyMany"];
 
-/// A claim that a pod mounts.
+/// A PVC that a pod mounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodClaim {
-    /// The key of the claim.
+    /// The key of the PVC.
     pub key: Key,
-    /// Whether the claim is created and deleted with the pod (`ephemeral`).
+    /// Whether the PVC is created and deleted with the pod (`ephemeral`).
     pub is_ephemeral: bool,
 }
 
-/// The claims that a pod mounts, in the order of its volumes.
+/// The PVCs that a pod mounts, in the order of its volumes.
 pub fn claims<'a>(pod: &'a Key, spec: &'a PodSpec) -> impl Iterator<Item = PodClaim> + 'a {
     spec.volumes.iter().flatten().filter_map(|volume| {
         let (name, is_ephemeral) = match (&volume.persistent_volume_claim, &volume.ephemeral) {
@@ -49,10 +49,10 @@ pub fn claims<'a>(pod: &'a Key, spec: &'a PodSpec) -> impl Iterator<Item = PodCl
     })
 }
 
-/// The class of a claim.
+/// The StorageClass of a PVC.
 #[derive(Clone, Copy, Debug)]
 pub enum ClaimClass<'a> {
-    /// The claim wants a volume that was created by hand.
+    /// The PVC requests a manually created volume.
     None,
     /// The class of this name does not exist; an empty name stands for the default class.
     Missing(&'a str),
@@ -61,7 +61,7 @@ pub enum ClaimClass<'a> {
 }
 
 impl<'a> ClaimClass<'a> {
-    /// The class of a claim; a claim without a class gets the default class.
+    /// The StorageClass of a PVC; a PVC without a class gets the default one.
     pub fn of(view: &'a View, claim: &'a PersistentVolumeClaim) -> Self {
         let named = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
         match named {
@@ -71,7 +71,7 @@ impl<'a> ClaimClass<'a> {
         }
     }
 
-    /// Whether the volume is chosen only after a pod with the claim has a node.
+    /// Whether the volume is chosen only after a pod that uses the PVC is scheduled.
     pub fn waits_for_consumer(self) -> bool {
         let mode = match self {
             Self::Found(class) => class.volume_binding_mode.as_deref(),
@@ -99,8 +99,8 @@ pub fn default_class(view: &View) -> Option<&StorageClass> {
     newest.map(|(_, class)| class)
 }
 
-/// The unclaimed volumes that fit a claim, the best first: a volume that is reserved for the claim,
-/// else the smallest.
+/// The unbound volumes that match a PVC, best first: a volume that is reserved for the PVC,
+/// otherwise the smallest.
 pub fn volumes_for<'a>(
     view: &'a View,
     key: &Key,
@@ -122,12 +122,12 @@ fn capacity(volume: &PersistentVolume) -> Quantity {
     capacity.and_then(|all| all.get("storage")).map(Quantity::of).unwrap_or_default()
 }
 
-/// The size that a claim asks for.
+/// The size that a PVC requests.
 pub fn requested(claim: &PersistentVolumeClaim) -> Option<&Text> {
     claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")
 }
 
-/// Whether a volume is reserved for this claim.
+/// Whether a volume is reserved for this PVC.
 pub fn is_kept_for(volume: &PersistentVolume, key: &Key, claim: &PersistentVolumeClaim) -> bool {
     let kept = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
     kept.is_some_and(|kept| {
@@ -147,8 +147,8 @@ fn fits(
 ) -> bool {
     let (Some(asks), Some(has)) = (&claim.spec, &volume.spec) else { return false };
     let named = asks.volume_name.as_deref().is_none_or(|name| name == &*object.key().name);
-    // A folder grows with its claim.
-    let grows = has.claim_ref.is_some() && claim_data::folder_id(volume).is_some();
+    // A directory volume grows with its PVC.
+    let grows = has.claim_ref.is_some() && claim_data::directory_id(volume).is_some();
     let large = grows || requested(claim).map(Quantity::of).unwrap_or_default() <= capacity(volume);
     let mode = |mode: &Option<String>| mode.clone().unwrap_or_else(|| "Filesystem".to_owned());
     if !named || !large || mode(&asks.volume_mode) != mode(&has.volume_mode) {
@@ -231,7 +231,7 @@ pub(super) fn refusal(needs: &[VolumeNeed], node: &NodeState) -> Option<String> 
     needs.iter().find(|need| !meets(need)).map(|need| need.why.clone())
 }
 
-/// The claims of a cluster and the nodes on which pods use them.
+/// The PVCs of a cluster and the nodes on which pods use them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ClaimUse {
     view: View,
@@ -239,12 +239,12 @@ pub(super) struct ClaimUse {
 }
 
 impl ClaimUse {
-    /// Replaces the claims and volumes by the current ones.
+    /// Replaces the PVCs and volumes with the current ones.
     pub(super) fn follow(&mut self, view: &View) {
         self.view = view.clone();
     }
 
-    /// Records that a pod with the claim runs on a node.
+    /// Records that a pod that uses the PVC runs on a node.
     pub(super) fn add(&mut self, claim: &Key, node: &NodeName) {
         self.nodes.entry(claim.clone()).or_default().push(node.clone());
     }
@@ -305,7 +305,7 @@ impl ClaimUse {
             None => self.needs_of_unbound(&claim.key, typed, users)?,
         };
         if !modes.iter().any(|mode| SHARED.contains(&mode.as_str())) {
-            let why = format!("node(s) cannot mount claim {name}, which another node has");
+            let why = format!("node(s) cannot mount PVC {name}, which is in use on another node");
             needs.extend(together(users, why));
         }
         Ok(needs)
@@ -320,8 +320,7 @@ impl ClaimUse {
         };
         if claim_data::claim_of(volume).is_some_and(|holder| holder != *key) {
             return Err(format!(
-                "persistentvolumeclaim {claim:?} names persistentvolume {name:?}, which belongs to \
-                 another claim"
+                "persistentvolumeclaim {claim:?} refers to persistentvolume {name:?}, which belongs to another claim"
             ));
         }
         let object = self.view.object(&Key::of::<PersistentVolume>("", name));
@@ -343,13 +342,16 @@ impl ClaimUse {
     ) -> Result<Vec<VolumeNeed>, String> {
         const UNBOUND: &str = "pod has unbound immediate PersistentVolumeClaims";
         if let Some(volume) = claim_data::restored(&self.view, key) {
-            return Err(format!("persistentvolumeclaim {:?} waits for volume {volume}", key.name));
+            return Err(format!(
+                "persistentvolumeclaim {:?} is waiting for volume {volume}",
+                key.name
+            ));
         }
         let class = ClaimClass::of(&self.view, claim);
         if let ClaimClass::Missing(name) = class {
             return Err(match name {
-                "" => format!("{UNBOUND} ({}: there is no default StorageClass)", key.name),
-                name => format!("{UNBOUND} ({}: there is no StorageClass {name:?})", key.name),
+                "" => format!("{UNBOUND} ({}: no default StorageClass)", key.name),
+                name => format!("{UNBOUND} ({}: StorageClass {name:?} not found)", key.name),
             });
         }
         let ClaimClass::Found(found) = class else { return Err(UNBOUND.to_owned()) };
@@ -372,11 +374,11 @@ impl ClaimUse {
         let mut needs = Vec::new();
         let left: Vec<_> = folders(&self.view, key).map(|(node, _)| only(node.as_str())).collect();
         if !left.is_empty() {
-            let why = format!("node(s) didn't have the data of claim {}", key.name);
+            let why = format!("node(s) didn't have the data of PVC {}", key.name);
             needs.push(VolumeNeed { any_of: left, why });
         } else if let Some(why) = claim_data::unprovisionable(claim) {
             if any_of.is_empty() {
-                return Err(format!("persistentvolumeclaim {:?} gets no volume: {why}", key.name));
+                return Err(format!("persistentvolumeclaim {:?} cannot be bound: {why}", key.name));
             }
             let why = "node(s) didn't find available persistent volumes to bind".to_owned();
             needs.push(VolumeNeed { any_of, why });
@@ -386,7 +388,8 @@ impl ClaimUse {
             needs.push(VolumeNeed { any_of, why });
         }
         // The volume will be on the node of the first pod.
-        let why = format!("node(s) will not have claim {}, which another node gets", key.name);
+        let why =
+            format!("node(s) cannot use PVC {}, which will be bound on another node", key.name);
         needs.extend(together(users, why));
         Ok(needs)
     }

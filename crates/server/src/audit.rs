@@ -1,7 +1,7 @@
-//! Records who changes whom the cluster trusts: machines that join, certificates that are renewed,
-//! servers that come and go, backups with all keys.
+//! Records changes to cluster trust: nodes that join, certificate renewals, servers that are added
+//! or removed, and backups that contain all keys.
 //!
-//! Each deed is a line in the server's log, an annotation in the audit log, and an Event.
+//! Each action produces a line in the server's log, an annotation in the audit log, and an Event.
 
 use std::net::SocketAddr;
 
@@ -19,8 +19,8 @@ const SOURCE: &str = "mainstay-trust";
 /// The address of the caller.
 pub(super) type Asker = Option<Extension<ConnectInfo<SocketAddr>>>;
 
-/// Records a deed: `reason` is the Event's, in one word, and `node` the node that it is about.
-/// Returns the deed for the audit log.
+/// Records an action: `reason` is the Event's one-word reason, and `node` the affected node.
+/// Returns the action for the audit log.
 pub(super) fn record(
     store: &Store,
     reason: &str,
@@ -42,7 +42,7 @@ pub(super) fn record(
     Extension(Deed(what))
 }
 
-/// The Event of a deed. What is about no node is shown with the namespace of the system.
+/// The Event for an action. If it concerns no node, it is attached to the system namespace.
 fn event(view: &View, reason: &str, node: Option<&NodeName>, what: &str) -> NewEvent {
     let regarding = match node {
         Some(node) => Key::of::<Node>("", node.as_str()),

@@ -1,5 +1,5 @@
-//! Prepares a repository for a cluster: checks that it can be read and written, and makes the first
-//! commit when there is none.
+//! Prepares a repository for a cluster: checks that it is readable and writable, and creates the
+//! first commit if there is none.
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
@@ -12,7 +12,7 @@ use crate::configuration::source::{open_mirror, remote};
 /// Seconds that one exchange with the repository may take, unless `fetchSeconds` is more.
 const REMOTE_SECONDS: u64 = 60;
 
-/// Seconds that a person waits for the name of the branch that the cluster will follow.
+/// Timeout in seconds for looking up the branch that the cluster will follow, while a user waits.
 const BRANCH_SECONDS_MAX: u64 = 20;
 
 /// The default branch of a repository.
@@ -22,9 +22,9 @@ pub async fn own_branch(config: &SourceConfig) -> Result<String, Error> {
     Ok(tokio::task::spawn_blocking(ask).await??)
 }
 
-/// Checks that a cluster can follow a repository: the repository answers, accepts pushes, and has
-/// the branch. When the branch is missing, this creates it with `files`. The mirror is that of a
-/// server in `dir`.
+/// Checks that a cluster can follow a repository: it is reachable, accepts pushes, and has the
+/// branch. If the branch is missing, creates it with `files`. Uses the mirror of the server in
+/// `dir`.
 pub async fn begin(
     dir: &Path,
     config: &SourceConfig,
@@ -53,7 +53,7 @@ mod tests {
                 ..Default::default()
             };
             let error = begin(dir.path(), &source, BTreeMap::new()).await.unwrap_err();
-            assert_eq!(error.to_string(), "source.fetchSeconds: write a number from 1 to 86400");
+            assert_eq!(error.to_string(), "source.fetchSeconds: must be between 1 and 86400");
         }
     }
 }

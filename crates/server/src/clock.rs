@@ -28,7 +28,7 @@ pub(super) fn instant_of(at: Timestamp) -> Instant {
     Instant::now() + at.since(now()).min(Duration::from_secs(86_400))
 }
 
-/// Waits until the wall clock shows `at`; for ever when there is no such time.
+/// Waits until the wall clock reaches `at`; forever if it is `None`.
 pub(super) async fn wait_until(at: Option<Timestamp>) {
     match at {
         Some(at) => tokio::time::sleep_until(instant_of(at)).await,

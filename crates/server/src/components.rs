@@ -30,7 +30,7 @@ use crate::{
     membership::{
         join::{self, Joins},
         members,
-        silence::{ImpairedServers, LeaderSilence},
+        silence::{ImpairedServers, ReachabilityCache},
     },
     nudge::SyncTrigger,
     settings::{self, Settings},
@@ -94,7 +94,7 @@ impl Components {
             pages: NodePages::default(),
             nudge,
             store,
-            leader_silence: LeaderSilence::default(),
+            leader_silence: ReachabilityCache::default(),
             impaired: ImpairedServers::default(),
             main_source: Arc::new(main_source),
             mirror,
@@ -179,7 +179,8 @@ async fn open_storage(
     settings: &Settings,
     address: SocketAddr,
 ) -> Result<(Store, Arc<Mirror>), Error> {
-    // libgit2's first call reads all roots of trust of the machine; the log is read meanwhile.
+    // libgit2's first call loads all of the host's trust roots; the Raft log is read in the
+    // meantime.
     let checked = config.source.clone();
     let remote = tokio::task::spawn_blocking(move || source::remote(&checked));
     let (machine, views) = StateMachine::new();

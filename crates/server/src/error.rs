@@ -8,7 +8,7 @@ pub enum Error {
     /// An error of keys or certificates.
     #[error(transparent)]
     Trust(#[from] pki::Error),
-    /// An error of the log.
+    /// A Raft log error.
     #[error(transparent)]
     Raft(#[from] raft::Error),
     /// An error of the mirror or the source's address.
@@ -26,7 +26,7 @@ pub enum Error {
     /// A file named in the configuration cannot be read.
     #[error("{field}: {path}")]
     File {
-        /// The field with the mistake.
+        /// The invalid field.
         field: &'static str,
         /// The file.
         path: String,
@@ -38,9 +38,9 @@ pub enum Error {
     #[error("{0}")]
     Config(String),
     /// The first proposals of a new cluster failed.
-    #[error("setting the cluster up")]
+    #[error("cannot initialize the cluster")]
     Setup(#[from] raft::ProposeError),
-    /// A worker thread ended.
-    #[error("a thread ended while starting: {0}")]
+    /// A worker thread exited.
+    #[error("a thread exited during startup: {0}")]
     Thread(#[from] tokio::task::JoinError),
 }

@@ -16,13 +16,13 @@ use tokio::{sync::watch, time::timeout};
 
 use super::{Store, certificates::keys::Keys, http::node_client::send_to_node};
 
-/// The time for a request of the server itself, as in Kubernetes' checks of availability.
+/// Timeout for the server's own requests, as in Kubernetes' availability checks.
 const OWN_REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Most bytes of the answer to such a request: a metrics adapter lists thousands of metrics.
-const OWN_ANSWER_BYTES_MAX: usize = 8 << 20;
+/// Maximum response size in bytes for such a request: a metrics adapter lists thousands of metrics.
+const OWN_RESPONSE_BYTES_MAX: usize = 8 << 20;
 
-/// Most characters of an extension server's error in a message.
+/// Maximum characters of an extension server's error to include in a message.
 const ERROR_CHARS_MAX: usize = 200;
 
 /// The client for all extension servers.
@@ -33,7 +33,7 @@ pub(super) struct ExtensionClient {
 }
 
 impl ExtensionClient {
-    /// Sends a request over a new connection, and returns the answer as a stream.
+    /// Sends a request over a new connection, and streams the response.
     pub(super) async fn send(
         &self,
         server: &ExtensionServer,
@@ -49,7 +49,7 @@ impl ExtensionClient {
         let connection = {
             let (view, agents) = (self.store.view(), self.store.tls());
             let ask = |node, request| send_to_node(&view, agents, node, request);
-            // The 404 for a missing Service would tell a client that its object is gone.
+            // A 404 for a missing Service would make a client think that its object was deleted.
             let connection = connect_to_service(
                 &view,
                 server.namespace.as_str(),
@@ -64,7 +64,7 @@ impl ExtensionClient {
         Ok(answer.map_err(|error| unreachable(&error))?.map(Body::new))
     }
 
-    /// Sends a request of the server itself, and returns the body of a successful answer.
+    /// Sends a request from the server itself, and returns the body of a successful response.
     pub(super) async fn fetch(
         &self,
         server: &ExtensionServer,
@@ -74,12 +74,12 @@ impl ExtensionClient {
         let exchange = async {
             let answer = self.send(server, apiserver::as_aggregator(method, target)?).await?;
             let status = answer.status();
-            let body = to_bytes(answer.into_body(), OWN_ANSWER_BYTES_MAX).await;
+            let body = to_bytes(answer.into_body(), OWN_RESPONSE_BYTES_MAX).await;
             let body =
-                body.map_err(|e| Failure::unavailable(format!("reading the answer: {e}")))?;
+                body.map_err(|e| Failure::unavailable(format!("cannot read the response: {e}")))?;
             if status.is_success() { Ok(body) } else { Err(bad_status(status, &body)) }
         };
-        let late = |_| Failure::timeout(format!("no answer within {OWN_REQUEST_TIME_MAX:?}"));
+        let late = |_| Failure::timeout(format!("no response within {OWN_REQUEST_TIME_MAX:?}"));
         timeout(OWN_REQUEST_TIME_MAX, exchange).await.map_err(late)?
     }
 
@@ -97,7 +97,7 @@ impl ExtensionClient {
     }
 }
 
-/// The failure for an answer with an error, with the message of its Status if it has one.
+/// The failure for an error response, with the message of its Status if it has one.
 fn bad_status(status: StatusCode, body: &[u8]) -> Failure {
     let parsed: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     let message = parsed["message"].as_str().unwrap_or_default().chars();

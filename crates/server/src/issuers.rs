@@ -1,5 +1,5 @@
-//! Logs people in with ID tokens of identity providers (OpenID Connect): fetches the providers'
-//! keys, and verifies signatures. Whom a token names is decided by [`config::JwtRules`].
+//! Authenticates users by ID tokens from identity providers (OpenID Connect): fetches the
+//! providers' keys and verifies signatures. [`config::JwtRules`] maps a token to a user.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +15,8 @@ use config::{AuthenticationConfig, DistributedClaim, JwtAuthenticator, JwtRules,
 use gitops::http::{REDIRECTS_MAX, ask, redirect_target};
 use hyper::{Request, StatusCode, Uri, body::Bytes, header};
 use pki::{
-    ALGORITHMS, AskLimits, ExternalClient, IssuerKeys, SignatureError, SignedToken, TrustAnchors,
+    ALGORITHMS, ExternalClient, IssuerKeys, RequestLimits, SignatureError, SignedToken,
+    TrustAnchors,
 };
 use report::Sample;
 use rustls::ClientConfig;
@@ -24,30 +25,30 @@ use serde_json::Value;
 
 use super::{Error, clock};
 
-/// Time after which the keys of a provider are fetched again, so that a removed one ends.
+/// Time after which a provider's keys are refetched, so that a removed key stops being accepted.
 const FRESH: Duration = Duration::from_secs(3600);
 
-/// Least time between two fetches from one provider. Everybody can send a token with an unknown
-/// key.
+/// Minimum time between two fetches from one provider: anyone can send a token with an unknown key.
 const FETCH_EVERY: Duration = Duration::from_secs(10);
 
-/// Longest time for a fetch, while a person waits.
+/// Timeout for a fetch, while a user waits.
 const FETCH_MAX: Duration = Duration::from_secs(10);
 
-/// Most bytes of a document of a provider. Large ones have some dozens of KiB, with certificates.
+/// Maximum size of a provider document in bytes. Large ones, with certificates, take a few dozen
+/// KiB.
 const DOCUMENT_BYTES_MAX: usize = 512 << 10;
 
-/// The time for which groups that were fetched for a token count, as in Kubernetes.
+/// How long the groups fetched for a token are cached, as in Kubernetes.
 const GROUPS_FRESH: Duration = Duration::from_secs(10);
 
-/// Least time between two log lines about refused tokens: everybody can send some.
-const TELL_EVERY: Duration = Duration::from_secs(1);
+/// Minimum time between two log lines about rejected tokens: anyone can send them.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The identity providers of the configuration.
 #[derive(Default)]
 pub(super) struct Issuers {
     all: Vec<Issuer>,
-    /// The time of the last log line about a refused token.
+    /// The time of the last log line about a rejected token.
     last_line: Mutex<Option<Instant>>,
 }
 
@@ -70,7 +71,7 @@ impl Issuers {
             let wrong = |what: String| Error::Config(format!("authentication.jwt[{at}].{what}"));
             if all.iter().any(|other| other.url == one.issuer.url) {
                 return Err(wrong(
-                    "issuer.url: another one has it: put their rules together".into(),
+                    "issuer.url: duplicate issuer; merge their rules into one entry".into(),
                 ));
             }
             all.push(Issuer::new(one).map_err(wrong)?);
@@ -78,14 +79,14 @@ impl Issuers {
         Ok(Self { all, ..Self::default() })
     }
 
-    /// The user that a token names; `None` when it is not valid.
+    /// The user that a token identifies; `None` if it is invalid.
     pub(super) async fn log_in(&self, token: &str) -> Option<User> {
-        // Other texts than JSON Web Tokens do not try to log in here.
+        // Anything that is not a JSON Web Token is not a login attempt here.
         let token = SignedToken::parse(token).ok().filter(|_| !self.all.is_empty())?;
         let issuer = self.all.iter().find(|issuer| issuer.url == token.issuer());
         let found = match issuer {
             Some(issuer) => issuer.log_in(&token).await,
-            None => Err("authentication.jwt has no such issuer".to_owned()),
+            None => Err("the issuer is not listed in authentication.jwt".to_owned()),
         };
         match found {
             Ok(user) => Some(user),
@@ -98,13 +99,13 @@ impl Issuers {
 
     fn log_failure(&self, issuer: &str, why: &str) {
         let mut last = self.last_line.lock().unwrap_or_else(PoisonError::into_inner);
-        if last.is_none_or(|last| last.elapsed() >= TELL_EVERY) {
+        if last.is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
             *last = Some(Instant::now());
             tracing::warn!(event = "login refused", ?issuer, why);
         }
     }
 
-    /// The numbers of logins and refusals of each provider.
+    /// The numbers of accepted and rejected logins per provider.
     pub(super) fn samples(&self) -> impl Iterator<Item = Sample> {
         self.all.iter().flat_map(|issuer| {
             let counts = [("done", &issuer.logins), ("refused", &issuer.refusals)];
@@ -126,7 +127,7 @@ impl Issuer {
         };
         if let Some(other) = algorithms.iter().find(|one| !ALGORITHMS.contains(&one.as_str())) {
             let all = ALGORITHMS.join(", ");
-            return Err(format!("signingAlgorithms: {other:?} is none of {all}"));
+            return Err(format!("signingAlgorithms: {other:?} is not one of {all}"));
         }
         let tls = match &issuer.certificate_authority {
             Some(pem) => TrustAnchors::Pem(pem.as_bytes().to_vec())
@@ -154,7 +155,7 @@ impl Issuer {
         if let Some(claim) = self.rules.distributed_groups(signed, clock::now())? {
             // In a box, so that the future of every other request is smaller.
             let groups = Box::pin(self.groups(signed, &claim)).await;
-            let groups = groups.map_err(|why| format!("its claim {:?}: {why}", claim.name))?;
+            let groups = groups.map_err(|why| format!("claim {:?}: {why}", claim.name))?;
             completed.insert(signed.clone())[claim.name] = groups;
         }
         let claims = completed.as_ref().unwrap_or(signed);
@@ -172,12 +173,14 @@ impl Issuer {
         }
         let text = self.source.read_claim(claim).await?;
         let token = SignedToken::parse(text.trim()).map_err(|error| error.to_string())?;
-        // The provider has signed the address, so it vouches for the issuer that answers there.
+        // The provider signed the URL, so it vouches for the issuer that responds there.
         let other = KeySource::new(token.issuer(), None, self.source.tls.clone());
         let source = if token.issuer() == self.url { &self.source } else { &other };
         let answer = source.verify(&token, &self.algorithms).await?;
         self.rules.is_valid(answer, clock::now())?;
-        let groups = answer.get(claim.name).ok_or("the token of its endpoint lacks it")?;
+        let groups = answer
+            .get(claim.name)
+            .ok_or("missing from the token returned by the claim endpoint")?;
         recent().insert(key, (groups.clone(), Instant::now()));
         Ok(groups.clone())
     }
@@ -191,7 +194,7 @@ struct KeySource {
     tls: Arc<ClientConfig>,
     /// The keys, and the time at which they were fetched.
     known: Mutex<Option<(Arc<IssuerKeys>, Instant)>>,
-    /// The last fetch, and why it failed. Who holds the lock fetches.
+    /// The last fetch, and why it failed. The lock holder fetches.
     last: tokio::sync::Mutex<Option<(Instant, String)>>,
 }
 
@@ -231,19 +234,20 @@ impl KeySource {
     /// no redirect is followed, and an error does not name the address.
     async fn read_claim(&self, claim: &DistributedClaim<'_>) -> Result<String, String> {
         if !claim.endpoint.starts_with("https://") {
-            return Err("its endpoint is not https://".to_owned());
+            return Err("the claim endpoint must use https://".to_owned());
         }
         let mut request = Request::get(claim.endpoint);
         if let Some(token) = claim.access_token {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
-        let failed = |error: &dyn std::fmt::Display| format!("its endpoint: {error}");
+        let failed = |error: &dyn std::fmt::Display| format!("claim endpoint: {error}");
         let request = request.body(Bytes::new()).map_err(|e| failed(&e))?;
-        let limits = AskLimits { connect: FETCH_MAX, answer: FETCH_MAX, bytes: DOCUMENT_BYTES_MAX };
+        let limits =
+            RequestLimits { connect: FETCH_MAX, answer: FETCH_MAX, bytes: DOCUMENT_BYTES_MAX };
         let answer = ExternalClient::new(Some(self.tls.clone())).ask(request, limits).await;
         let answer = answer.map_err(|e| failed(&e))?;
         if answer.status != StatusCode::OK {
-            return Err(format!("its endpoint answered {}", answer.status));
+            return Err(format!("the claim endpoint returned {}", answer.status));
         }
         String::from_utf8(answer.body().map_err(|e| failed(&e))?).map_err(|e| failed(&e))
     }
@@ -252,8 +256,8 @@ impl KeySource {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The keys, also old ones while the provider does not answer. Only who finds none waits for
-    /// somebody else's fetch.
+    /// The keys, including stale ones while the provider is unreachable. A caller only waits for
+    /// another's fetch if no keys are cached.
     async fn keys(&self) -> Result<Arc<IssuerKeys>, String> {
         match self.known() {
             Some((keys, at)) if at.elapsed() < FRESH => Ok(keys),
@@ -265,7 +269,7 @@ impl KeySource {
         }
     }
 
-    /// Other keys than these, which lack the one that a token names.
+    /// Newer keys than these, which are missing the one that a token specifies.
     async fn other(&self, than: Option<&Arc<IssuerKeys>>) -> Result<Arc<IssuerKeys>, String> {
         let last = self.last.lock().await;
         match self.known() {
@@ -278,11 +282,12 @@ impl KeySource {
         if let Some((at, why)) = last.as_ref().filter(|(at, _)| at.elapsed() < FETCH_EVERY) {
             return Err(format!("{why} ({} s ago)", at.elapsed().as_secs()));
         }
-        // A caller may go away meanwhile, and the next one must not fetch at once.
-        *last = Some((Instant::now(), format!("{} did not answer", self.issuer)));
+        // The caller may be canceled during the fetch, and the next one must not refetch
+        // immediately.
+        *last = Some((Instant::now(), format!("{} did not respond", self.issuer)));
         let fetched = self.download().await;
         let why = match &fetched {
-            Ok(_) => "its key is none of those that the issuer had".to_owned(),
+            Ok(_) => "the token's signing key was not among the issuer's keys".to_owned(),
             Err(why) => why.clone(),
         };
         *last = Some((Instant::now(), why));
@@ -305,7 +310,7 @@ impl KeySource {
         if found.issuer != self.issuer {
             let (document, issuer) = (&self.document, found.issuer);
             return Err(format!(
-                "{document} is of {issuer:?}: write issuer.url as it stands there"
+                "{document} specifies issuer {issuer:?}; set issuer.url to exactly that value"
             ));
         }
         let keys = self.read(&found.jwks_uri, until).await?;
@@ -318,7 +323,7 @@ impl KeySource {
         for _ in 0..=REDIRECTS_MAX {
             let place: Uri = url.parse().map_err(|error| format!("{url:?}: {error}"))?;
             if place.scheme_str() != Some("https") {
-                return Err(format!("{url:?} is not https://"));
+                return Err(format!("{url:?} must use https://"));
             }
             let answer = ask(&place, Some(self.tls.clone()), until, DOCUMENT_BYTES_MAX).await;
             let answer = answer.map_err(|error| format!("{url}: {error}"))?;
@@ -328,10 +333,10 @@ impl KeySource {
                     return answer.body().map_err(|error| format!("{url}: {error}"));
                 }
                 (status, Some(to)) if status.is_redirection() => url = redirect_target(&place, to),
-                (status, _) => return Err(format!("{url}: it answered {status}")),
+                (status, _) => return Err(format!("{url} returned {status}")),
             }
         }
-        Err(format!("{url}: it redirects more than {REDIRECTS_MAX} times"))
+        Err(format!("{url}: more than {REDIRECTS_MAX} redirects"))
     }
 }
 
@@ -363,8 +368,8 @@ mod tests {
         let until = Instant::now() + Duration::from_secs(60);
         let read = async |path: &str| source.read(&format!("{}{path}", host.url), until).await;
         assert_eq!(read("/moved").await.unwrap(), b"keys");
-        assert!(read("/plain").await.unwrap_err().ends_with("is not https://"));
-        assert!(read("/loop").await.unwrap_err().ends_with("more than 5 times"));
+        assert!(read("/plain").await.unwrap_err().ends_with("must use https://"));
+        assert!(read("/loop").await.unwrap_err().ends_with("more than 5 redirects"));
     }
 
     const ISSUER: &str = "https://login.test";
@@ -425,7 +430,7 @@ mod tests {
         for (path, why) in [
             ("/forged", "signature"),
             ("/expired", "expired"),
-            ("/empty", "lacks"),
+            ("/empty", "missing from the token"),
             ("/moved", "302"),
         ] {
             let error = groups(path).await.unwrap_err();

@@ -1,16 +1,16 @@
 #![expect(
     clippy::disallowed_methods,
-    reason = "I/O: reads the clock, draws ids, owns files and sockets"
+    reason = "I/O: reads the clock, generates ids, owns files and sockets"
 )]
 //! One control-plane replica: connects the Raft log, the API, the controllers and the GitOps sync.
 //!
-//! In: a configuration, and a directory with keys and a log. Out: a running [`Server`]. `lifecycle`
-//! starts and stops it, and `components` builds its parts. `leader_tasks` runs the controllers and
-//! the sessions of agents, `membership` admits new machines, and `backend` serves the API; the
-//! crate `gitops` brings commits into the log. Only the leader's loops act; every server applies
-//! the log and serves Views.
+//! In: a configuration, and a directory with keys and a Raft log. Out: a running [`Server`].
+//! `lifecycle` starts and stops it, and `components` builds its parts. `leader_tasks` runs the
+//! controllers and agent sessions, `membership` joins new nodes and servers, and `backend` serves
+//! the API; the `gitops` crate syncs commits into the Raft log. Only the leader's loops are active;
+//! every server applies the log and serves Views.
 //!
-//! Never here: decisions. Each loop calls a pure crate and carries out the result.
+//! Not here: decisions. Each loop calls a pure crate and carries out the result.
 
 mod audit;
 mod backend;
@@ -39,7 +39,7 @@ mod webhooks;
 
 pub use backup::{
     Backup, BackupError, PATH as BACKUP_PATH,
-    resume::{accept_loss, begin_from, view_of_folder},
+    resume::{accept_loss, init_from, view_of_data_dir},
 };
 pub use begin::{begin, own_branch};
 pub use certificates::rotation::KeysRequest;
@@ -49,8 +49,8 @@ pub use gitops::{FirstCommit, OWN_BRANCH};
 pub use lifecycle::{Server, Setup};
 pub use membership::{
     join::{
-        CERTIFICATE_DAYS, JoinAnswer, JoinRequest, JoinRole, LEADER_HEADER, RenewRequest,
-        TokenAnswer, TokenRequest, join_path, node_leaf_of, server_leaf,
+        CERTIFICATE_DAYS, JoinRequest, JoinResponse, JoinRole, JoinTokenResponse, LEADER_HEADER,
+        RenewRequest, TokenRequest, join_path, node_leaf_of, server_leaf,
     },
     members::{MemberRequest, RemoveRequest},
 };
@@ -60,5 +60,5 @@ pub use store::Store;
 /// The group of servers in their certificates.
 pub const SERVERS_GROUP: &str = "mainstay:servers";
 
-/// The name of the folder with keys in a server's folder.
+/// The name of the key directory inside a server's data directory.
 pub const PKI: &str = "pki";

@@ -18,11 +18,11 @@ use crate::{
     membership,
 };
 
-/// Seconds in which loops must end.
+/// Seconds that loops get to stop.
 const STOP_SECONDS_MAX: u64 = 10;
 
-/// Seconds for which a stopping server tries to hand over the leadership: longer than this takes,
-/// but not longer than the other servers need to notice that the leader is gone.
+/// Seconds for which a stopping server tries to transfer leadership: longer than a transfer takes,
+/// but no longer than the other servers need to detect a lost leader.
 const HAND_OVER_SECONDS_MAX: u64 = 2;
 
 /// A running server.
@@ -91,13 +91,13 @@ impl Server {
         Ok(Self { store, api, metrics, stop, loops, wrong, pages, renewals })
     }
 
-    /// The log and the Views.
+    /// The Raft log and the Views.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// Shows this server among the nodes of the cluster while it runs, and its parts among the
-    /// pods. `pages` are the pages that an agent of the machine would serve.
+    /// Lists this server as a node while it runs, and its components as pods. `pages` are the
+    /// endpoints that an agent on this host would serve.
     pub fn show(&mut self, machine: ServerMachine, pages: Router) {
         self.pages.get_or_init(|| pages);
         self.loops.spawn(leader_tasks::presence::run(
@@ -107,13 +107,13 @@ impl Server {
         ));
     }
 
-    /// Changes whenever keys or certificates in the server's folder were replaced.
+    /// Changes whenever keys or certificates in the server's data directory are replaced.
     pub fn renewals(&self) -> watch::Receiver<Arc<rustls::ServerConfig>> {
         self.renewals.clone()
     }
 
     /// Waits until the server must stop serving, such as after a disk error or when its state
-    /// differs from that of the others, and returns the reason; the process should then end.
+    /// diverges from the others, and returns the reason; the process should then exit.
     pub async fn failed(&self) -> String {
         let mut wrong = self.wrong.clone();
         let differs = async {
@@ -123,12 +123,12 @@ impl Server {
             }
         };
         tokio::select! {
-            why = self.store.node().stopped() => format!("the log has stopped: {why}"),
+            why = self.store.node().stopped() => format!("the Raft log has stopped: {why}"),
             why = differs => why,
         }
     }
 
-    /// Hands over the leadership, stops every loop and closes the log. No acknowledged write is
+    /// Transfers leadership, stops every loop and closes the Raft log. No acknowledged write is
     /// lost.
     pub async fn stop(mut self) {
         self.hand_over().await;
@@ -158,11 +158,11 @@ impl Server {
 /// exists but has no settings of the cluster yet.
 async fn set_up(store: &Store, config: &ServerConfig, setup: Option<Setup>) -> Result<(), Error> {
     let node = store.node();
-    let has_begun = node.is_initialized().await?;
-    if store.view().config().is_some() || !has_begun && setup.is_none() {
+    let has_started_here = node.is_initialized().await?;
+    if store.view().config().is_some() || !has_started_here && setup.is_none() {
         return Ok(());
     }
-    if !has_begun {
+    if !has_started_here {
         node.init_single().await?;
     } else if store.members().len() > 1 {
         // The other servers have the settings.
@@ -183,8 +183,8 @@ async fn set_up(store: &Store, config: &ServerConfig, setup: Option<Setup>) -> R
             vec![Command::Configure(config.network.cluster(&id).map_err(Error::Config)?)]
         }
     };
-    if has_begun {
-        tracing::warn!(event = "cluster set up", "its first start had broken off");
+    if has_started_here {
+        tracing::warn!(event = "cluster set up", "the first start had been interrupted");
     }
     store.propose(commands).await?;
     Ok(())

@@ -1,9 +1,9 @@
-//! Sends notices about commits: one loop for each receiver of the configuration, on the leader
+//! Sends notifications about commits: one loop per configured receiver, on the leader
 //! (docs/adr/0026-notices.md).
 //!
-//! A notice stays in the outbox from the change of its commit until the receiver has accepted it,
-//! so no notice is lost by a crash or a change of the leader. A notice that was delivered but not
-//! acknowledged is sent again with the same id.
+//! A notification stays in the outbox from when its commit changes until the receiver accepts it,
+//! so none is lost to a crash or a leader change. A notification that was delivered but not
+//! acknowledged is resent with the same id.
 
 use std::{
     path::PathBuf,
@@ -19,34 +19,38 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use config::NotifyConfig;
 use hyper::{Request, StatusCode, Uri, header};
 use kinds::NoticeKind;
-use leader::{NoticeWork, Notifier};
-use pki::{Answer, AskError, AskLimits, ExternalClient, TrustAnchors};
-use report::NoticeRequest;
+use leader::{NotificationTask, Notifier};
+use pki::{Answer, ExternalClient, HttpRequestError, RequestLimits, TrustAnchors};
+use report::NotificationRequest;
 use rustls::ClientConfig;
 use state::{Command, Notice, View};
 use tokio_util::sync::CancellationToken;
 
 use super::{Error as StartError, Store, clock};
 
-/// The longest times for one delivery, and the most bytes of a refusal that are read and reported.
-const LIMITS: AskLimits =
-    AskLimits { connect: Duration::from_secs(10), answer: Duration::from_secs(30), bytes: 4096 };
+/// The timeouts for one delivery, and the maximum bytes of an error response that are read and
+/// reported.
+const LIMITS: RequestLimits = RequestLimits {
+    connect: Duration::from_secs(10),
+    answer: Duration::from_secs(30),
+    bytes: 4096,
+};
 
-/// Most characters of the key of a build status at Bitbucket.
+/// Maximum length of a Bitbucket build status key, in characters.
 const BITBUCKET_KEY_CHARS_MAX: usize = 40;
 
 /// The counts of deliveries, for metrics.
 #[derive(Debug, Default)]
 pub(super) struct NotifyStats {
-    /// The number of notices that receivers accepted.
+    /// The number of notifications that receivers accepted.
     pub(super) done: AtomicU64,
     /// The number of failed attempts.
     pub(super) failed: AtomicU64,
-    /// The number of dropped notices.
+    /// The number of dropped notifications.
     pub(super) dropped: AtomicU64,
 }
 
-/// One receiver of notices.
+/// One notification receiver.
 pub(super) struct Receiver {
     name: String,
     kind: NoticeKind,
@@ -90,19 +94,21 @@ impl Receiver {
         let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let is_here = is_this_machine(&host);
         match url.scheme_str() {
-            _ if host.is_empty() => return Err(wrong("url: give https://host/path".into())),
+            _ if host.is_empty() => {
+                return Err(wrong("url: must have the form https://host/path".into()));
+            }
             _ if url.authority().is_some_and(|a| a.as_str().contains('@')) => {
-                return Err(wrong("url: name credentials in tokenFile".into()));
+                return Err(wrong("url: must not contain credentials; use tokenFile".into()));
             }
             Some("https") => {}
             Some("http") if is_here || config.token_file.is_none() => {}
-            Some("http") => return Err(wrong("url: a token goes by https:// only".into())),
-            _ => return Err(wrong("url: only https:// and http:// are spoken".into())),
+            Some("http") => return Err(wrong("url: https:// is required to send a token".into())),
+            _ => return Err(wrong("url: only https:// and http:// are supported".into())),
         }
         let context_chars = config.context.as_ref().map_or(0, |context| context.chars().count());
         if config.kind == NoticeKind::Bitbucket && context_chars > BITBUCKET_KEY_CHARS_MAX {
             let why =
-                format!("context: Bitbucket takes {BITBUCKET_KEY_CHARS_MAX} characters at most");
+                format!("context: Bitbucket allows at most {BITBUCKET_KEY_CHARS_MAX} characters");
             return Err(wrong(why));
         }
         let receiver = Self {
@@ -127,13 +133,13 @@ impl Receiver {
         };
         let token = read("notify.tokenFile", &self.token_file)?;
         if token.0.chars().any(char::is_control) {
-            let why = format!("notify: {}: tokenFile: it holds more than one line", self.name);
+            let why = format!("notify: {}: tokenFile: must contain a single line", self.name);
             return Err(StartError::Config(why));
         }
         Ok(Credentials { token, secret: read("notify.secretFile", &self.secret_file)? })
     }
 
-    /// Does what [`Notifier`] says whenever this server leads, until `stop`.
+    /// Runs the work from [`Notifier`] while this server is the leader, until `stop`.
     pub(super) async fn run(self, store: Store, stats: Arc<NotifyStats>, stop: CancellationToken) {
         let (mut views, mut roles) = (store.views(), store.roles());
         let mut notifier = Notifier::new(&self.name);
@@ -158,19 +164,19 @@ impl Receiver {
         }
     }
 
-    /// Sends a notice. Returns whether it has left the outbox.
+    /// Sends a notification. Returns whether it has left the outbox.
     async fn perform(
         &self,
         store: &Store,
         view: &View,
-        work: NoticeWork,
+        work: NotificationTask,
         stats: &NotifyStats,
     ) -> bool {
         let receiver = &self.name;
         let (id, sent) = match work {
-            NoticeWork::Send(id, notice) => (id, self.send_notice(view, &notice).await),
-            NoticeWork::Drop(id) => {
-                (id, Err(Failure::Never("nobody took it for a day".to_owned())))
+            NotificationTask::Send(id, notice) => (id, self.send_notification(view, &notice).await),
+            NotificationTask::Drop(id) => {
+                (id, Err(Failure::Never("not delivered within a day".to_owned())))
             }
         };
         match sent {
@@ -192,21 +198,22 @@ impl Receiver {
         done.is_ok()
     }
 
-    async fn send_notice(&self, view: &View, notice: &Notice) -> Result<(), Failure> {
+    async fn send_notification(&self, view: &View, notice: &Notice) -> Result<(), Failure> {
         let content = report::notice(view, self.kind, &self.context, notice);
-        self.deliver(content, &report::notice_id(view, notice)).await
+        self.deliver(content, &report::notification_id(view, notice)).await
     }
 
-    async fn deliver(&self, content: NoticeRequest, id: &str) -> Result<(), Failure> {
+    async fn deliver(&self, content: NotificationRequest, id: &str) -> Result<(), Failure> {
         let credentials = self.credentials().map_err(|error| Failure::Later(error.to_string()))?;
         let Answer { status, beginning, .. } = self.post(content, id, &credentials).await?;
         let text = String::from_utf8_lossy(&beginning);
-        let message = format!("it answered {status}: {}", self.redacted(&text, &credentials));
+        let message =
+            format!("the receiver returned {status}: {}", self.redacted(&text, &credentials));
         let is_gitlab = self.kind == NoticeKind::Gitlab;
         match status {
-            // Azure DevOps answers a wrong token with its page for signing in.
+            // Azure DevOps responds to an invalid token with its sign-in page.
             StatusCode::NON_AUTHORITATIVE_INFORMATION if self.kind == NoticeKind::AzureDevops => {
-                Err(Failure::Later(format!("it answered {status}: check the token")))
+                Err(Failure::Later(format!("the receiver returned {status}; check the token")))
             }
             status if status.is_success() => Ok(()),
             // Another update of the commit's status holds GitLab's lock.
@@ -217,7 +224,7 @@ impl Receiver {
             {
                 Err(Failure::Never(message))
             }
-            // A malformed request will always be refused, but a wrong credential may be corrected.
+            // A malformed request will always be rejected, but a wrong credential may be corrected.
             StatusCode::BAD_REQUEST
             | StatusCode::CONFLICT
             | StatusCode::GONE
@@ -229,7 +236,7 @@ impl Receiver {
 
     async fn post(
         &self,
-        content: NoticeRequest,
+        content: NotificationRequest,
         id: &str,
         credentials: &Credentials,
     ) -> Result<Answer, Failure> {
@@ -240,19 +247,21 @@ impl Receiver {
         answer.map_err(|error| {
             let why = self.redacted(&error.to_string(), credentials);
             match error {
-                AskError::Malformed(_) => Failure::Never(why),
-                AskError::Unreachable(_) | AskError::Unanswered(_) => Failure::Later(why),
+                HttpRequestError::Malformed(_) => Failure::Never(why),
+                HttpRequestError::Unreachable(_) | HttpRequestError::Unanswered(_) => {
+                    Failure::Later(why)
+                }
             }
         })
     }
 
     fn request(
         &self,
-        content: NoticeRequest,
+        content: NotificationRequest,
         id: &str,
         credentials: &Credentials,
     ) -> anyhow::Result<Request<Bytes>> {
-        let NoticeRequest { path, body } = content;
+        let NotificationRequest { path, body } = content;
         let base = self.url.to_string();
         let url =
             if path.is_empty() { base } else { format!("{}{path}", base.trim_end_matches('/')) };
@@ -336,11 +345,11 @@ mod tests {
     }
 
     async fn deliver(receiver: &Receiver) -> Result<(), Failure> {
-        let content = NoticeRequest { path: "/statuses/1".to_owned(), body: "{}".to_owned() };
+        let content = NotificationRequest { path: "/statuses/1".to_owned(), body: "{}".to_owned() };
         receiver.deliver(content, "id").await
     }
 
-    /// Must not happen: a commit that was force-pushed away blocks all later statuses.
+    /// A commit that was force-pushed away must not block later statuses.
     #[tokio::test]
     async fn gitlab_is_retried_for_a_lock_but_not_for_a_missing_commit() {
         for (kind, status, body, is_retried) in [

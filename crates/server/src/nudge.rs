@@ -1,7 +1,8 @@
-//! Wakes the loops that fetch commits: after a hook, and after a push by mainstay.
+//! Wakes the loops that fetch commits: after a webhook, and after a push by mainstay.
 //!
-//! Only the leader takes new commits, but a hook may reach any server. So a server that hears of
-//! new commits wakes its own loops, because it may lead soon, and tells the leader.
+//! Only the leader applies new commits, but a webhook can reach any server. So a server that learns
+//! of new commits wakes its own loops, because it may become the leader soon, and notifies the
+//! leader.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -11,21 +12,21 @@ use tokio::sync::Notify;
 use super::Store;
 use crate::http::leader_client::{SyncScope, request_sync};
 
-/// The state of the messages to the leader. All news that arrive during one message are sent in one
-/// further message.
+/// The state of sync requests to the leader. Triggers that arrive during a request are coalesced
+/// into one further request.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum LeaderNotification {
-    /// No message is under way.
+    /// No request is in flight.
     #[default]
     Silent,
-    /// A message with all news is under way.
+    /// A request that covers all triggers is in flight.
     Busy,
-    /// A message is under way, and these news are sent next.
+    /// A request is in flight, and this scope is sent next.
     Again(SyncScope),
 }
 
 impl LeaderNotification {
-    /// Records news; returns whether the caller must start a message.
+    /// Records a trigger; returns whether the caller must send a request.
     fn note(&mut self, news: SyncScope) -> bool {
         let begins = *self == Self::Silent;
         *self = match *self {
@@ -36,7 +37,7 @@ impl LeaderNotification {
         begins
     }
 
-    /// The news for the next message, after the leader has received one.
+    /// The scope of the next request, after the leader has received one.
     fn next(&mut self) -> Option<SyncScope> {
         match std::mem::take(self) {
             Self::Again(news) => {
@@ -52,7 +53,7 @@ impl LeaderNotification {
 #[derive(Clone)]
 pub(super) struct SyncTrigger {
     pub(super) store: Store,
-    /// Wakes the importer of the main source.
+    /// Wakes the sync of the main source.
     pub(super) main: Arc<Notify>,
     /// Wakes the loop that plans branches.
     pub(super) branches: Arc<Notify>,

@@ -1,4 +1,4 @@
-//! The state machine of the log: applies its entries to State.
+//! The Raft state machine: applies log entries to State.
 
 use std::{
     num::NonZero,
@@ -10,7 +10,7 @@ use model::fnv1a;
 use state::{Entry, LOG_VERSION, Outcome, Refusal, SnapshotObject, State, Unreadable, View};
 use tokio::sync::watch;
 
-/// Most threads that decode the objects of a snapshot: more would wait for their caller.
+/// Maximum number of threads that decode a snapshot's objects: more would only wait for the caller.
 const DECODERS_MAX: usize = 3;
 
 /// The number of objects that such a thread hands over at a time.
@@ -28,7 +28,7 @@ impl StateMachine {
         Self::of(State::default())
     }
 
-    /// As [`new`](Self::new), with a State to go on from.
+    /// Like [`new`](Self::new), starting from an existing State.
     pub(super) fn of(state: State) -> (Self, watch::Receiver<View>) {
         let (views, seen) = watch::channel(state.view().clone());
         (Self { state, views }, seen)
@@ -46,7 +46,7 @@ impl raft::StateMachine for StateMachine {
             Err(Unreadable::Malformed(why)) => {
                 Ok(vec![Outcome::Refused(Refusal::Misplaced(format!("entry: {why}")))])
             }
-            Err(newer) => Err(format!("entry {index} of the log was {newer}")),
+            Err(newer) => Err(format!("Raft log entry {index} was {newer}")),
         }
     }
 
@@ -92,7 +92,7 @@ fn decode<'scope>(
     };
     let decoders: Vec<_> = (0..threads.min(parts)).map(start).collect();
     (0..parts).flat_map(move |part| {
-        let lost = |_| vec![Err("a thread that decodes objects has panicked".to_owned())];
+        let lost = |_| vec![Err("an object decoder thread panicked".to_owned())];
         decoders[part % threads].recv().unwrap_or_else(lost)
     })
 }

@@ -1,4 +1,4 @@
-//! The log and the Views in one handle.
+//! The Raft log and the Views in one handle.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -11,17 +11,18 @@ use tokio::sync::watch;
 use super::{clock, settings::ActiveSettings, state_machine::StateMachine};
 use crate::http::leader_client::forward_entry;
 
-/// Most attempts to propose an entry whose result is uncertain. Each attempt waits for an election
-/// to end.
+/// Maximum attempts to propose an entry whose result is uncertain. Each attempt waits for an
+/// election to finish.
 const PROPOSE_TRIES_MAX: u32 = 3;
 
-/// Most times that a write is sent on to another leader.
+/// Maximum number of times that a write is forwarded to another leader.
 const HOPS_MAX: u32 = 4;
 
-/// Seconds that an answer waits until this server's View shows an entry that the leader applied.
+/// Seconds that a response waits for this server's View to include an entry that the leader
+/// applied.
 const SHOWN_SECONDS_MAX: u64 = 10;
 
-/// Proposes to the log and reads Views; cheap to clone.
+/// Proposes to the Raft log and reads Views; cheap to clone.
 #[derive(Clone)]
 pub struct Store {
     node: RaftNode<StateMachine>,
@@ -41,7 +42,7 @@ impl Store {
         Self { node, views, tls, settings }
     }
 
-    /// How large State may become.
+    /// The maximum size of State.
     pub(super) fn quota(&self) -> Quota {
         self.settings.borrow().quota
     }
@@ -66,12 +67,12 @@ impl Store {
         self.node.role()
     }
 
-    /// Whether this server leads.
+    /// Whether this server is the leader.
     pub fn is_leader(&self) -> bool {
         self.node.is_leader()
     }
 
-    /// This server's id in the log.
+    /// This server's Raft id.
     pub fn id(&self) -> NodeId {
         self.node.id()
     }
@@ -82,12 +83,12 @@ impl Store {
         own.map(|m| m.address).unwrap_or_default()
     }
 
-    /// The members of the log.
+    /// The Raft members.
     pub fn members(&self) -> Vec<Member> {
         self.node.members()
     }
 
-    /// The log itself.
+    /// The Raft node.
     pub(super) fn node(&self) -> &RaftNode<StateMachine> {
         &self.node
     }
@@ -109,9 +110,9 @@ impl Store {
         self.write(commands, Purpose::Upkeep).await
     }
 
-    /// As [`propose`](Self::propose), in as many entries as the commands need. A command that is
-    /// too large for an entry or for State is refused alone, so it holds up no other, such as a
-    /// deletion. After an error, earlier entries may have been applied.
+    /// Like [`propose`](Self::propose), in as many entries as the commands need. A command that is
+    /// too large for an entry or for State is rejected on its own, so it does not block others,
+    /// such as a deletion. After an error, earlier entries may have been applied.
     pub(super) async fn propose_all(
         &self,
         commands: Vec<Command>,
@@ -173,12 +174,11 @@ impl Store {
         self.tls.borrow().clone()
     }
 
-    /// As [`propose`](Self::propose), but for somebody who wants to store something, and through
-    /// the leader when this server does not lead; returns once this server's View shows the
-    /// outcomes.
+    /// Like [`propose`](Self::propose), but on behalf of a client that writes, and through the
+    /// leader if this server is a follower; returns once the outcomes are in this server's View.
     ///
-    /// The entry keeps its request id, so that it is applied only once when it is sent again after
-    /// a lost answer.
+    /// The entry keeps its request id, so that it is applied only once if it is resent after a lost
+    /// response.
     pub(super) async fn forward(
         &self,
         commands: Vec<Command>,
@@ -210,8 +210,8 @@ impl Store {
         Err(attempts.error())
     }
 
-    /// An entry with a new request id, as the bytes that the log holds, in the newest format that
-    /// all servers read. An error when State has no room for it.
+    /// Encodes an entry with a new request id, in the newest format that all servers can read.
+    /// Fails if State has no capacity for it.
     fn encoded(&self, draft: &Draft, purpose: Purpose) -> Result<Vec<u8>, ProposeError> {
         let (view, id, at) = (self.view(), RequestId(rand::random()), clock::now());
         let entry = draft.entry(&view, id, at, self.node.format());
@@ -226,7 +226,7 @@ impl Store {
         }
     }
 
-    /// Proposes an entry that another server made. Leader only.
+    /// Proposes an entry that another server created. Leader only.
     pub(super) async fn propose_entry(&self, entry: Vec<u8>) -> Result<Vec<Outcome>, ProposeError> {
         self.node.propose(entry).await
     }
@@ -252,7 +252,7 @@ impl Store {
     }
 }
 
-/// An entry as the bytes that the log holds.
+/// Encodes an entry for the Raft log.
 fn encoded(entry: &Entry) -> Result<Vec<u8>, ProposeError> {
     serde_json::to_vec(entry).map_err(|e| ProposeError::Refused(e.to_string()))
 }
@@ -272,7 +272,7 @@ impl Attempts {
         self.last = Some(error);
     }
 
-    /// Whether a further attempt may bring an answer or write the entry.
+    /// Whether another attempt could get a response or write the entry.
     fn is_open(&self) -> bool {
         match &self.last {
             None | Some(ProposeError::Uncertain) => true,
@@ -310,8 +310,8 @@ mod tests {
         assert!(open && matches!(error, ProposeError::NotLeader { .. }), "{error}");
         let (open, error) = after(vec![gone()]);
         assert!(!open && matches!(error, ProposeError::NotLeader { .. }), "{error}");
-        // The leader took the entry and lost its role; the next leader is not elected yet, or has
-        // no room.
+        // The leader accepted the entry and lost leadership; the next leader is not elected yet, or
+        // has no capacity.
         for then in [vec![], vec![gone()], vec![ProposeError::NotLeader { leader: leader() }]] {
             let (open, error) =
                 after(std::iter::once(ProposeError::Uncertain).chain(then).collect());

@@ -1,5 +1,5 @@
-//! Sends questions to webhooks: to a URL, or to a pod behind a Service. Requests to pods go through
-//! the agent of the pod's node, because a server may not reach the pods' network.
+//! Sends requests to webhooks: to a URL, or to a pod behind a Service. Requests to pods go through
+//! the agent on the pod's node, because a server may not be able to reach the pod network.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use futures_util::{FutureExt, future::BoxFuture};
 use hyper::{Request, Uri, header};
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::admissionregistration::v1::{ServiceReference, WebhookClientConfig};
-use pki::{Answer, AskLimits, ExternalClient, TrustAnchors, ask_over};
+use pki::{Answer, ExternalClient, RequestLimits, TrustAnchors, request_over};
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{Store, http::node_client::send_to_node};
 
-/// Most bytes of an answer, which may have a patch that replaces the whole object.
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+/// Maximum response size in bytes; it may contain a patch that replaces the whole object.
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 /// The default port of a webhook's Service.
 const PORT: i32 = 443;
@@ -46,7 +46,7 @@ impl WebhookCaller for Caller {
     }
 }
 
-/// The URL of a webhook, with the time in which it must answer.
+/// The URL of a webhook, including its timeout.
 fn url(client: &WebhookClientConfig, limit: Duration) -> String {
     let address = match &client.service {
         None => client.url.clone().unwrap_or_default(),
@@ -77,7 +77,7 @@ impl Caller {
                 .map_err(|e| format!("clientConfig.caBundle: {e}"))?,
             _ => TrustAnchors::System.client().map_err(|e| e.to_string())?,
         };
-        let uri: Uri = url.parse().map_err(|e| format!("it is not an address: {e}"))?;
+        let uri: Uri = url.parse().map_err(|e| format!("invalid URL: {e}"))?;
         let host = uri.host().unwrap_or_default().to_owned();
         let address = format!("{host}:{}", uri.port_u16().unwrap_or(443));
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
@@ -87,12 +87,12 @@ impl Caller {
             .header(header::ACCEPT, "application/json")
             .body(Bytes::from(question.to_string()))
             .map_err(|e| e.to_string())?;
-        let limits = AskLimits { connect: limit, answer: limit, bytes: ANSWER_BYTES_MAX };
+        let limits = RequestLimits { connect: limit, answer: limit, bytes: RESPONSE_BYTES_MAX };
         let answer = match &client.service {
             None => ExternalClient::new(Some(tls)).ask(request, limits).await,
             Some(service) => {
                 let stream = TokioIo::new(self.connect(service).await?);
-                ask_over(tls, &host, stream, request, limits).await
+                request_over(tls, &host, stream, request, limits).await
             }
         };
         read(answer.map_err(|e| e.to_string())?)
@@ -111,16 +111,16 @@ impl Caller {
     }
 }
 
-/// The JSON of an answer.
+/// The JSON body of a response.
 fn read(answer: Answer) -> Result<Value, String> {
     let status = answer.status;
     let body = answer.body().map_err(|e| e.to_string())?;
     if !status.is_success() {
         let text = String::from_utf8_lossy(&body);
         let text: String = text.trim().chars().take(200).collect();
-        return Err(format!("it answered {status}: {text}"));
+        return Err(format!("the webhook returned {status}: {text}"));
     }
-    serde_json::from_slice(&body).map_err(|e| format!("its answer is not JSON: {e}"))
+    serde_json::from_slice(&body).map_err(|e| format!("the response is not valid JSON: {e}"))
 }
 
 #[cfg(test)]

@@ -27,20 +27,20 @@ use super::{
     world::World,
 };
 
-/// The time between two heartbeats of an agent, and its longest wait for a message (as in
-/// `agent::session`).
+/// An agent's heartbeat interval, and its longest wait for a message (as in `agent::session`).
 const HEARTBEAT: Duration = Duration::from_secs(3);
-const SILENCE_MAX: Duration = Duration::from_secs(12);
+const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The time until the node has the rules of a new desired state, and until the agent's file has it.
+/// The delay until the node has programmed the rules of a new desired state, and until the agent
+/// has saved it.
 const PROGRAM: Duration = Duration::from_millis(100);
 const SAVE: Duration = Duration::from_millis(200);
 
-/// The share of late messages in random runs, one in this many, and the longest delay.
+/// The fraction of delayed messages in random runs (one in this many), and the longest delay.
 const LATE_ONE_IN: u32 = 50;
 const LATE_MS_MAX: u64 = 3000;
 
-/// The time that a call takes when the runtime does not answer.
+/// How long a call takes when the runtime does not respond.
 const CALL_MAX: Duration = Duration::from_secs(10);
 
 impl World {
@@ -98,8 +98,8 @@ impl World {
         self.schedule(self.now + HEARTBEAT, SimEvent::Beat { node, session });
     }
 
-    /// When a message arrives. Some take long, and the later ones of the session wait for them: a
-    /// session is a stream.
+    /// The arrival time of a message. Some are delayed, and later messages of the session wait for
+    /// them, because a session is a stream.
     fn arrival(&mut self, node: &NodeName, session: u64, end: End) -> Timestamp {
         let usual = if self.chaos { 2 + session % 29 } else { 2 };
         let is_late = self.chaos && self.rng.random_ratio(1, LATE_ONE_IN);
@@ -149,7 +149,7 @@ impl World {
             return self.end_session(name, session);
         }
         let Some((leading, view)) = self.leads() else { return };
-        let is_awaited = leading.agents.hear(name, &message, uptime);
+        let is_awaited = leading.agents.record_message(name, &message, uptime);
         let reply = leader::reply(&view, &leading.agents, name, message);
         if is_awaited {
             self.dispatch_by(now);
@@ -167,7 +167,8 @@ impl World {
         }
     }
 
-    /// Ends a session on the leader's side. The agent repeats in the next one what the log refused.
+    /// Ends a session on the leader's side. In the next session, the agent resends what the log
+    /// rejected.
     pub(super) fn end_session(&mut self, name: &NodeName, session: u64) {
         if let Some(leading) = &mut self.leading
             && leading.sessions.get(name).is_some_and(|(id, _)| *id == session)
@@ -252,11 +253,11 @@ impl World {
             node.cut_from.insert(server);
         }
         if self.log.leader == Some(server) {
-            self.expect_silence(name);
+            self.arm_idle_timeout(name);
         }
     }
 
-    /// Ends a node's session on its way: what was sent and has not arrived is lost.
+    /// Breaks a node's session: messages in flight are lost.
     pub(super) fn break_session(&mut self, name: &NodeName) {
         let agent = self.nodes.get(name).and_then(|node| node.agent.as_ref());
         if let Some(session) = agent.and_then(|agent| agent.session) {
@@ -264,22 +265,23 @@ impl World {
         }
     }
 
-    /// Drops all packets of a node from now on; the agent and the leader notice it by the silence.
+    /// Drops all packets of a node from now on; the agent and the leader detect it by timeout.
     pub(super) fn cut(&mut self, name: &NodeName) {
         self.nodes.entry(name.clone()).and_modify(|node| (node.cut, node.island) = (true, None));
-        self.expect_silence(name);
+        self.arm_idle_timeout(name);
     }
 
-    /// Drops all packets to a node from now on. The servers hear it until its agent notices.
+    /// Drops all packets to a node from now on. The servers still receive its packets until its
+    /// agent notices.
     pub(super) fn deafen(&mut self, name: &NodeName) {
         self.nodes.entry(name.clone()).and_modify(|node| node.deaf = true);
-        self.expect_silence(name);
+        self.arm_idle_timeout(name);
     }
 
-    fn expect_silence(&mut self, name: &NodeName) {
+    fn arm_idle_timeout(&mut self, name: &NodeName) {
         let Some(node) = self.nodes.get(name) else { return };
         if let Some(session) = node.agent.as_ref().and_then(|a| a.session) {
-            let (node, at) = (name.clone(), self.now + SILENCE_MAX);
+            let (node, at) = (name.clone(), self.now + INACTIVITY_TIMEOUT);
             self.schedule(at, SimEvent::Silent { node, session });
         }
     }
@@ -380,14 +382,14 @@ impl World {
             return;
         };
         let Some(uid) = node.machine.end(&ending.id, ending.code, now) else { return };
-        node.machine.note_last_words(ending);
+        node.machine.store_last_logs(ending);
         if node.agent.as_ref().is_some_and(|a| a.watches) && !node.machine.hangs {
             let output = node.apply(Event::Changed(uid), now);
             self.perform_output(name, output);
         }
     }
 
-    /// Ends a container by an outside event.
+    /// Terminates a container externally.
     pub(super) fn end_container(&mut self, name: &NodeName, id: &str, code: i32) {
         let boot = self.nodes.get(name).map_or(0, |n| n.machine.boot);
         let ending =
@@ -395,7 +397,7 @@ impl World {
         self.exit(name, boot, &ending);
     }
 
-    /// Makes the runtime stop answering, or answer again.
+    /// Makes the runtime stop responding, or respond again.
     pub(super) fn hang(&mut self, name: &NodeName, hangs: bool) {
         let now = self.clock_of(name);
         let Some(node) = self.nodes.get_mut(name) else { return };
@@ -421,7 +423,7 @@ impl World {
         }
         let alive = node.agent.as_ref().is_some_and(|a| a.epoch == epoch);
         if !alive && lost {
-            // The agent ended before its call reached the runtime.
+            // The agent exited before its call reached the runtime.
             return;
         }
         if let (false, Effect::Do { want, .. }) = (alive, &effect) {
@@ -460,7 +462,7 @@ impl World {
         for uid in running {
             let first = self.ran_on.entry(uid.clone()).or_insert_with(|| name.clone()).clone();
             if first != *name {
-                self.fail(format!("pod {uid} ran on {first} and runs on {name}"));
+                self.fail(format!("pod {uid} ran on {first} and is now running on {name}"));
             }
         }
         self.examine_single(name);
@@ -484,7 +486,7 @@ impl World {
         });
         let mut twice = twice.filter(|(pod, _)| here.contains(pod));
         if let Some((pod, other)) = twice.next() {
-            self.fail(format!("{pod} runs on {other} and on {name}"));
+            self.fail(format!("{pod} is running on both {other} and {name}"));
         }
     }
 }

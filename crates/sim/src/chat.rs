@@ -1,10 +1,10 @@
-//! A chat that gets notices of commits, as [`leader`] says when.
+//! A chat that receives commit notifications, as scheduled by [`leader`].
 
 use std::collections::BTreeMap;
 
-use delivery::notices::NoticeReceiver;
+use delivery::notices::NotificationReceiver;
 use kinds::{Commit, CommitState, NoticeKind};
-use leader::NoticeWork;
+use leader::NotificationTask;
 use model::CommitName;
 use state::{Command, MAIN_SOURCE, Notice, View};
 
@@ -13,16 +13,16 @@ use super::{defect::Defect, world::World};
 /// The name of the chat in the servers' configuration.
 const NAME: &str = "chat";
 
-/// A receiver of notices.
+/// A notification receiver.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chat {
-    /// Whether the chat does not answer.
+    /// Whether the chat is unreachable.
     pub(super) is_down: bool,
-    /// Whether notices arrive, and no answer comes back.
+    /// Whether notifications arrive, but their responses are lost.
     pub(super) is_mute: bool,
-    /// The notices by their ids: a second one with the same id is left out.
+    /// The notifications by ID; a duplicate ID is ignored.
     notices: BTreeMap<String, (CommitName, CommitState)>,
-    /// An id that two different notices have.
+    /// An ID shared by two different notifications.
     broken: Option<String>,
     /// The last state of each commit.
     latest: BTreeMap<CommitName, CommitState>,
@@ -30,50 +30,52 @@ pub(super) struct Chat {
 
 impl Chat {
     /// The chat as a server knows it.
-    pub(super) fn hearer(&self) -> NoticeReceiver {
-        NoticeReceiver { name: NAME.to_owned(), kind: NoticeKind::Slack }
+    pub(super) fn hearer(&self) -> NotificationReceiver {
+        NotificationReceiver { name: NAME.to_owned(), kind: NoticeKind::Slack }
     }
 
-    /// Takes a notice. Returns whether it is a new one, and fails when the sender gets no answer.
+    /// Receives a notification. Returns whether it is new, and fails if the sender gets no
+    /// response.
     fn take(&mut self, id: String, notice: &Notice) -> Result<bool, &'static str> {
         if self.is_down {
-            return Err("the chat does not answer");
+            return Err("the chat is not responding");
         }
         let content = (notice.commit.clone(), notice.state);
         let before = self.notices.get(&id);
         if let Some(before) = before.filter(|before| **before != content) {
-            self.broken = Some(format!("notice {id} is {before:?} and {content:?}"));
+            self.broken =
+                Some(format!("notification ID {id} was used for both {before:?} and {content:?}"));
         }
         let is_new = before.is_none();
         if is_new {
             self.latest.insert(content.0.clone(), content.1);
             self.notices.insert(id, content);
         }
-        if self.is_mute { Err("the chat does not answer") } else { Ok(is_new) }
+        if self.is_mute { Err("the chat is not responding") } else { Ok(is_new) }
     }
 }
 
 impl World {
-    /// Sends the notices that are due.
+    /// Sends the notifications that are due.
     pub(super) fn notify(&mut self) {
         let clock = self.clocks().now;
         while let Some((leading, view)) = self.leads()
             && let Some(work) = leading.notifier.as_ref().and_then(|n| n.next(&view, clock))
         {
-            let is_done = self.send_notice(&view, work);
+            let is_done = self.send_notification(&view, work);
             let notifier = self.leading.as_mut().and_then(|leading| leading.notifier.as_mut());
             let Some(notifier) = notifier else { return };
             notifier.ended(is_done, clock);
         }
     }
 
-    /// Sends a notice. Returns whether it has left the outbox.
-    fn send_notice(&mut self, view: &View, work: NoticeWork) -> bool {
+    /// Sends a notification. Returns whether it has left the outbox.
+    fn send_notification(&mut self, view: &View, work: NotificationTask) -> bool {
         let id = match work {
-            NoticeWork::Drop(id) => id,
-            NoticeWork::Send(id, notice) => {
+            NotificationTask::Drop(id) => id,
+            NotificationTask::Send(id, notice) => {
                 let Some(chat) = &mut self.chat else { return false };
-                let name = report::notice_id(view, &notice);
+                let name = report::notification_id(view, &notice);
                 let taken = chat.take(name, &notice);
                 if let Ok(true) = taken {
                     let commit = self.story.names.of(notice.commit.id.as_str());
@@ -92,8 +94,9 @@ impl World {
         self.propose(vec![Command::Done(id)]).is_ok()
     }
 
-    /// Checks that the chat knows what became of the newest commit, and of each refused one.
-    pub(super) fn examine_notices(&mut self, view: &View) {
+    /// Checks that the chat was notified of the outcome of the latest commit, and of each rejected
+    /// one.
+    pub(super) fn check_notifications(&mut self, view: &View) {
         let Some(chat) = self.chat.as_ref().filter(|chat| !chat.is_down && !chat.is_mute) else {
             return;
         };
@@ -108,10 +111,13 @@ impl World {
         let mut refused = refused.filter_map(|(object, _)| CommitName::parse(&object.key().name));
         let unheard = refused.find(|name| !chat.latest.contains_key(name));
         if latest != state {
-            self.fail(format!("{} is {state:?}, and the chat heard {latest:?}", head.commit));
+            self.fail(format!(
+                "{} is {state:?}, but the chat last received {latest:?}",
+                head.commit
+            ));
         }
         if let Some(name) = unheard {
-            self.fail(format!("{name} is refused, and the chat has not heard of it"));
+            self.fail(format!("{name} was rejected, but the chat was not notified"));
         }
     }
 }

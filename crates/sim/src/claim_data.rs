@@ -1,7 +1,7 @@
-//! What became of the data that pods have written into claims.
+//! Tracks what happened to the data that pods wrote to PVCs.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use model::{CommitRange, Key, NodeName, VolumeFolder};
+use model::{CommitRange, Key, NodeName, VolumeDir};
 use state::View;
 
 use super::{
@@ -9,33 +9,33 @@ use super::{
     world::World,
 };
 
-/// The rows that pods have written into one folder.
+/// The rows that pods have written to one directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClaimData {
-    /// The claim for which they were written.
+    /// The PVC that they were written for.
     pub(super) claim: Key,
     pub(super) node: NodeName,
     pub(super) rows: Rows,
     pub(super) fate: Fate,
 }
 
-/// Where written data are now.
+/// Where the written data is now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// The claim has them.
+    /// The PVC has it.
     Bound,
-    /// They are on their node, and the claim is gone or has no volume.
+    /// It is on its node, but the PVC was deleted or has no volume.
     Unclaimed,
-    /// They are on their node, and the claim has another volume.
+    /// It is on its node, but the PVC has a different volume.
     Replaced,
-    /// They are in the trash; with the commits that deleted the claim, if any did.
+    /// It is in the trash; includes the commits that deleted the PVC, if any.
     Trashed(Option<CommitRange>),
     /// Some or all rows exist nowhere.
     Lost,
 }
 
 impl World {
-    /// All data that were ever written into claims, by node and claim.
+    /// All data ever written to PVCs, by node and PVC.
     pub(super) fn claim_data(&self, view: &View) -> Vec<ClaimData> {
         let mut all = Vec::new();
         for (name, node) in &self.nodes {
@@ -49,7 +49,7 @@ impl World {
         all
     }
 
-    /// One line for each folder that has had data.
+    /// One line for each directory that has had data.
     pub(super) fn describe_claim_data(&self, view: &View) -> String {
         let names = &self.story.names;
         let line = |ClaimData { claim, node, rows, fate }: ClaimData| {
@@ -70,7 +70,7 @@ impl World {
     }
 }
 
-fn fate(view: &View, storage: &Storage, folder: &VolumeFolder, rows: &Rows) -> Fate {
+fn fate(view: &View, storage: &Storage, folder: &VolumeDir, rows: &Rows) -> Fate {
     if storage.folders.get(folder) != Some(rows) {
         let found = storage.trash.iter().find(|(one, kept)| one.folder == *folder && *kept == rows);
         return found.map_or(Fate::Lost, |(one, _)| Fate::Trashed(one.deleted_by.clone()));

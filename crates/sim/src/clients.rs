@@ -1,4 +1,4 @@
-//! People who write with kubectl while the cluster works, read, and watch what becomes of it.
+//! Simulated kubectl clients that write, read and watch objects while the cluster runs.
 
 use std::time::Duration;
 
@@ -15,30 +15,30 @@ use super::{
     world::World,
 };
 
-/// The objects that clients write: few, so that clients meet at each.
+/// The objects that clients write; few, so that clients contend for each.
 const OBJECTS: [&str; 3] = ["kubectl-a", "kubectl-b", "kubectl-c"];
 
-/// The longest time between the answer to a call and the next call.
+/// The longest time between a response and the next call.
 const PAUSE_MS: u64 = 4000;
 
-/// The share of answers that do not arrive: one in this many.
+/// The fraction of lost responses: one in this many.
 const LOST_ONE_IN: u32 = 8;
 
 /// The first characters of the names in [`OBJECTS`].
 const PREFIX: &str = "kubectl-";
 
-/// A person with kubectl.
+/// A kubectl user.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Client {
-    /// The last answer about an object: what it holds, and its revision.
+    /// The last response about an object: its content and its revision.
     known: Option<(&'static str, Content, Revision)>,
     watch: Option<OpenWatch>,
-    /// Whether the client calls no more, and only reads its watch.
+    /// Whether the client has stopped making calls, and only reads its watch.
     is_done: bool,
 }
 
 impl Client {
-    /// Forgets what a lost cluster answered.
+    /// Forgets the responses of a lost cluster.
     pub(super) fn forget(&mut self) {
         (self.known, self.watch) = (None, None);
     }
@@ -62,13 +62,13 @@ fn content_of(object: Option<&Object>) -> Content {
 }
 
 impl World {
-    /// Lets so many people work with kubectl from now on.
+    /// Sets the number of kubectl clients.
     pub(super) fn set_clients(&mut self, count: usize) {
         self.clients = vec![Client::default(); count];
         (0..count).for_each(|client| self.call_later(client));
     }
 
-    /// Lets nobody begin another call.
+    /// Stops clients from starting new calls.
     pub(super) fn end_calls(&mut self) {
         self.clients.iter_mut().for_each(|client| client.is_done = true);
     }
@@ -90,7 +90,7 @@ impl World {
         self.writes += 1;
         let new = Some(self.writes);
         let (operation, over) = match (known, self.rng.random_range(0..6)) {
-            // Somebody edits what was read before.
+            // The client edits an object that it read earlier.
             (Some((at, from, over)), 0 | 1) if at == object => {
                 (Operation::Exchange { from, to: new }, over)
             }
@@ -105,14 +105,14 @@ impl World {
         self.schedule(self.now + after, SimEvent::Serve(request));
     }
 
-    /// Lets a server answer a request.
+    /// Has a server handle a request.
     pub(super) fn serve(&mut self, request: Request) {
         let Request { client, cluster, call, object, operation, .. } = request;
-        // The servers of a lost cluster answer nobody.
+        // The servers of a lost cluster do not respond.
         if cluster == self.clusters {
             let (answer, known) = match operation {
-                Operation::Read => self.answer_read(object),
-                _ => (self.answer_write(&request), None),
+                Operation::Read => self.handle_read(object),
+                _ => (self.handle_write(&request), None),
             };
             let is_lost = self.chaos && self.rng.random_ratio(1, LOST_ONE_IN);
             if !is_lost {
@@ -125,8 +125,8 @@ impl World {
         self.call_later(client);
     }
 
-    /// A read through any server: a follower answers once it has what the leader has.
-    fn answer_read(
+    /// A read through any server: a follower responds once it has caught up with the leader.
+    fn handle_read(
         &mut self,
         object: &'static str,
     ) -> (Answer, Option<(&'static str, Content, Revision)>) {
@@ -146,7 +146,7 @@ impl World {
         (Answer::Found(content), Some((object, content, revision.unwrap_or_default())))
     }
 
-    fn answer_write(&mut self, request: &Request) -> Answer {
+    fn handle_write(&mut self, request: &Request) -> Answer {
         let key = key_of(request.object);
         let put = |content: u64, expect| {
             let value = json!({
@@ -167,14 +167,14 @@ impl World {
         };
         let outcomes = self.propose(vec![Command::Write(op.into_iter().collect())]);
         match outcomes.ok().and_then(|outcomes| outcomes.into_iter().next()) {
-            // The entry may be in the log all the same.
+            // The entry may still be in the log.
             None => Answer::Silence,
             Some(Outcome::Done(revision)) => Answer::Done(revision),
             Some(Outcome::Refused(
                 Refusal::AlreadyExists(_) | Refusal::NotFound(_) | Refusal::Conflict { .. },
             )) => Answer::Refused,
             Some(Outcome::Refused(refusal)) => {
-                self.fail(format!("{:?} is refused: {refusal}", request.operation));
+                self.fail(format!("{:?} was rejected: {refusal}", request.operation));
                 Answer::Silence
             }
         }
@@ -186,7 +186,7 @@ impl World {
         (!up.is_empty()).then(|| up[self.rng.random_range(0..up.len())])
     }
 
-    /// Reads what a client's watch has, on another server if its own is gone.
+    /// Reads the events of a client's watch, from another server if its own is down.
     fn read_watch(&mut self, client: usize) {
         let Some(mut watch) = self.clients.get(client).map(|client| client.watch) else { return };
         if watch.is_none_or(|watch| !self.log.servers[watch.server].up) {
@@ -197,7 +197,7 @@ impl World {
         }
         let Some(open) = &mut watch else { return };
         let view = self.log.servers[open.server].state.view().clone();
-        // A server that lags shows nothing until it has more than the client knows.
+        // A lagging server returns nothing until it is ahead of the client.
         if view.revision() > open.cursor {
             self.read_events(open, &view);
         }
@@ -206,7 +206,7 @@ impl World {
 
     fn read_events(&mut self, watch: &mut OpenWatch, view: &View) {
         match view.changes_since(watch.cursor) {
-            // The history is shorter: the client lists all objects, and begins another watch.
+            // The history no longer goes back that far: the client relists and starts a new watch.
             None => watch.number = self.history.watch(view.revision()),
             Some(changes) => {
                 let is_ours = |change: &&Change| {
@@ -223,21 +223,21 @@ impl World {
         watch.cursor = view.revision();
     }
 
-    /// Judges what everybody heard so far. The last reads show whether something is lost.
+    /// Validates all responses so far. Final reads show whether anything was lost.
     pub(super) fn examine_history(&mut self) {
         if self.history.calls() == 0 {
             return self.check_history();
         }
         for object in OBJECTS {
             let call = self.history.begin(object, Operation::Read);
-            let (answer, _) = self.answer_read(object);
+            let (answer, _) = self.handle_read(object);
             self.history.end(call, answer);
         }
         (0..self.clients.len()).for_each(|client| self.read_watch(client));
         self.check_history();
     }
 
-    /// Judges what clients heard, without more reads.
+    /// Validates the responses that clients received, without further reads.
     pub(super) fn check_history(&mut self) {
         if let Some(text) = self.history.judge().into_iter().next() {
             self.fail(text);

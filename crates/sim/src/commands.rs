@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     chat::Chat,
-    manifest::{self, Words},
+    manifest::{self, ObjectOptions},
     repository::Tree,
     settle::Rest,
     world::World,
@@ -16,16 +16,16 @@ use super::{
 /// Default time limit of `settle`: longer than any deadline of a commit.
 const SETTLE: Duration = Duration::from_secs(20 * 60);
 
-/// A world, and the actions of people in it.
+/// A world, and the actions of its users.
 #[derive(Debug)]
 pub(super) struct Stage {
     pub(super) world: World,
     /// The files for the next commit.
     pub(super) tree: Tree,
-    deployments: BTreeMap<String, Words>,
-    /// The commit from which the files come, until a person edits them.
+    deployments: BTreeMap<String, ObjectOptions>,
+    /// The commit that the files come from, until a user edits them.
     pub(super) pulled: Option<CommitId>,
-    /// The folder of new files, with `/` at its end; empty for the top of the repository.
+    /// The directory for new files, with a trailing `/`; empty for the repository root.
     pub(super) folder: String,
 }
 
@@ -52,7 +52,7 @@ impl Stage {
         self.deployments.keys().cloned().collect()
     }
 
-    /// The first broken guarantee.
+    /// The first invariant violation.
     pub(super) fn failure(&self) -> Option<&str> {
         self.world.failure.as_deref()
     }
@@ -62,7 +62,7 @@ impl Stage {
         let words: Vec<&str> = command.split_whitespace().collect();
         let Some((keyword, rest)) = words.split_first() else { return Ok(()) };
         if let Some(command) = command.strip_prefix("try ") {
-            // What cannot be done now is left.
+            // A command that cannot run now is skipped.
             let _refused = self.perform(command, body);
             return Ok(());
         }
@@ -110,7 +110,7 @@ impl Stage {
             }
             ("remove", ["*"]) => self.tree.clear(),
             ("remove", [path]) => {
-                self.tree.remove(*path).ok_or_else(|| format!("there is no file {path}"))?;
+                self.tree.remove(*path).ok_or_else(|| format!("file {path} not found"))?;
             }
             ("commit", [name, ..]) => {
                 let message = command.split_once(name).map_or("", |(_, rest)| rest.trim());
@@ -126,11 +126,11 @@ impl Stage {
             ("hide", commands) => commands.iter().for_each(|v| self.world.story.hide(v, true)),
             ("tell", commands) => commands.iter().for_each(|v| self.world.story.hide(v, false)),
             ("image", [image, how @ ..]) => self.image(image, how)?,
-            ("chaos", [seed]) => self.world.begin_chaos(parse(seed)?),
+            ("chaos", [seed]) => self.world.enable_chaos(parse(seed)?),
             ("chat", []) => self.world.chat = Some(Chat::default()),
             ("chat", [state]) => self.set_chat(state)?,
             ("clients", [count]) => self.world.set_clients(parse(count)?),
-            ("peace", []) => self.make_peace(),
+            ("peace", []) => self.heal_and_settle(),
             _ => return self.perform_fault(keyword, rest),
         }
         Ok(())
@@ -191,11 +191,11 @@ impl Stage {
         self.tree = self.world.repository.tip_tree();
         self.pulled = tip;
         if !self.world.repository.is_down {
-            self.world.look_in(Duration::from_millis(100));
+            self.world.schedule_poll(Duration::from_millis(100));
         }
     }
 
-    /// Updates the working copy with mainstay's commits, unless it has changes of people.
+    /// Updates the working copy with mainstay's commits, unless it has user changes.
     pub(super) fn pull(&mut self) {
         let repository = &self.world.repository;
         let of = |id: &CommitId| repository.get(id).map(|c| &c.tree);
@@ -208,7 +208,8 @@ impl Stage {
 
     pub(super) fn revert(&mut self, bad: &str, name: &str) -> CommandResult {
         let id = self.commit_id(bad)?;
-        let tree = self.world.repository.reverted(&id).ok_or_else(|| format!("no {bad}"))?;
+        let tree =
+            self.world.repository.reverted(&id).ok_or_else(|| format!("commit {bad} not found"))?;
         let message = format!("Revert \"{bad}\"\n\nThis reverts commit {}.\n", id.as_str());
         self.commit_tree(name, tree, &message);
         Ok(())
@@ -218,7 +219,7 @@ impl Stage {
         let mut ids = self.world.repository.ids();
         ids.find(|id| self.world.story.names.of(id.as_str()) == name)
             .cloned()
-            .ok_or_else(|| format!("there is no commit {name}"))
+            .ok_or_else(|| format!("commit {name} not found"))
     }
 
     // --- time ---
@@ -256,7 +257,7 @@ impl Stage {
     }
 
     fn set_chat(&mut self, state: &str) -> CommandResult {
-        let chat = self.world.chat.as_mut().ok_or("`chat` comes before the first server")?;
+        let chat = self.world.chat.as_mut().ok_or("run `chat` before adding the first server")?;
         (chat.is_down, chat.is_mute) = match state {
             "down" => (true, false),
             "mute" => (false, true),
@@ -311,7 +312,11 @@ pub(super) fn span(text: &str) -> Result<Duration, String> {
         "s" => 1000,
         "m" => 60_000,
         "h" => 3_600_000,
-        _ => return Err(format!("{text:?} is not a time; write 100ms, 30s, 5m or 2h")),
+        _ => {
+            return Err(format!(
+                "{text:?} is not a duration; use a value such as 100ms, 30s, 5m or 2h"
+            ));
+        }
     };
     Ok(Duration::from_millis(number * ms))
 }

@@ -1,4 +1,4 @@
-//! What simulated clusters went through.
+//! Coverage statistics of simulated clusters.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -14,7 +14,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// Adds what another run went through.
+    /// Adds the coverage of another run.
     pub fn add(&mut self, other: &Self) {
         add(&mut self.events, &other.events);
         add(&mut self.states, &other.states);
@@ -33,7 +33,7 @@ impl fmt::Display for Coverage {
             lines.into_iter().try_for_each(|(name, count)| writeln!(f, "  {count:>12}  {name}"))
         };
         part(f, "events", self.events.iter().map(|(name, n)| (*name, *n)).collect())?;
-        part(f, "states of commits", self.states.iter().map(|(name, n)| (*name, *n)).collect())?;
+        part(f, "commit states", self.states.iter().map(|(name, n)| (*name, *n)).collect())?;
         part(f, "commands", self.commands.iter().map(|(name, n)| (name.as_str(), *n)).collect())
     }
 }

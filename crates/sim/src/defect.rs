@@ -1,34 +1,35 @@
-//! Faults that tests plant in a simulated cluster, to see how long random runs take to find them.
+//! Defects that tests inject into a simulated cluster, to measure how long random runs take to find
+//! them.
 //!
-//! Each is what a server, an agent or their disk would do if a line were wrong. A world gets its
-//! fault when it is made; only tests have one to give.
+//! Each is what a server, an agent or their disk would do if one line of code were wrong. A world
+//! gets its defect when it is created; only tests inject one.
 
-/// A fault in a simulated cluster.
+/// A defect in a simulated cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
     /// A server acknowledges an entry before the fsync: a server that stops loses its last one.
     UnsyncedLog,
     /// The leader acknowledges an entry that no other server has.
     LoneAck,
-    /// An entry that is proposed again has another id.
+    /// A retried entry has a different ID.
     ForgottenRequest,
-    /// A server that starts from a snapshot leaves the next entry out.
+    /// A server that starts from a snapshot skips the next entry.
     SnapshotGap,
-    /// An agent takes messages of a session that has ended.
+    /// An agent accepts messages from a closed session.
     OldSession,
     /// A note leaves the outbox before it is written.
     EarlyDone,
-    /// A notice leaves the outbox though its receiver did not answer.
+    /// A notification leaves the outbox although its receiver did not respond.
     EarlyNotice,
-    /// State says that the status branch shows it before the branch does.
+    /// State is marked as exported before the status branch has it.
     EarlyExport,
-    /// The leader gives the pods of a silent node away before the node has stopped them.
+    /// The leader reassigns the pods of an unreachable node before the node has stopped them.
     EarlyFence,
     /// A witness confirms that it has no leader although it has one.
     FalseWitness,
-    /// A watch leaves changes out.
+    /// A watch skips changes.
     WatchGap,
-    /// A follower answers a read before it has the newest entries.
+    /// A follower serves a read before it has the latest entries.
     StaleRead,
     /// A write replaces an object that has changed since the writer read it.
     LostUpdate,
@@ -38,11 +39,11 @@ pub enum Defect {
     ApprovedRollback,
     /// A rollback restores all files of the commit before the failed one.
     WholeRollback,
-    /// A rollback leaves nothing out, and is applied without being validated.
+    /// A rollback excludes nothing, and is applied without being validated.
     UncheckedRollback,
-    /// A commit of the status branch is pushed without a look whether it is there already.
+    /// A status commit is pushed without checking whether it is already on the branch.
     SecondStatus,
-    /// An agent that starts does not look at what runs.
+    /// A starting agent does not check which containers are running.
     BlindAgent,
     /// An agent does not repeat its reports to the next leader.
     SilentAgent,
@@ -51,7 +52,7 @@ pub enum Defect {
 }
 
 impl Defect {
-    /// All faults.
+    /// All defects.
     pub const ALL: [Self; 21] = [
         Self::UnsyncedLog,
         Self::LoneAck,

@@ -13,7 +13,7 @@ use super::{history::Operation, machine::Ending};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Request {
     pub(super) client: usize,
-    /// The number of clusters before the one that is asked.
+    /// The number of clusters before the target cluster.
     pub(super) cluster: u32,
     /// The call in the history.
     pub(super) call: usize,
@@ -23,11 +23,11 @@ pub(super) struct Request {
     pub(super) over: Revision,
 }
 
-/// An entry whose proposer has no answer, and proposes it again.
+/// An entry whose proposer got no response, and retries it.
 #[derive(Clone, Debug)]
 pub(super) struct Repeat {
     pub(super) entry: Entry,
-    /// The outcomes of the first time, which each repetition has.
+    /// The outcomes of the first attempt, which each retry must also return.
     pub(super) outcomes: Vec<Outcome>,
     /// The number of clusters before the one that has the entry.
     pub(super) cluster: u32,
@@ -85,7 +85,7 @@ pub(super) enum SimEvent {
         boot: u64,
         effect: Box<Effect>,
     },
-    /// A container ends by itself.
+    /// A container exits on its own.
     Exit {
         node: NodeName,
         boot: u64,
@@ -119,23 +119,23 @@ impl SimEvent {
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::Elect => "election",
-            Self::Follow { .. } => "entries of a follower",
-            Self::Drive { .. } => "round of the controllers",
-            Self::Look { .. } => "look at the sources",
-            Self::Export { .. } => "look at what is pushed",
-            Self::Tell { .. } => "look at the sessions",
-            Self::Dial { .. } => "dial of an agent",
+            Self::Follow { .. } => "follower apply",
+            Self::Drive { .. } => "controller round",
+            Self::Look { .. } => "source poll",
+            Self::Export { .. } => "push check",
+            Self::Tell { .. } => "session check",
+            Self::Dial { .. } => "agent dial",
             Self::Beat { .. } => "heartbeat",
-            Self::Silent { .. } => "silence of a server",
+            Self::Silent { .. } => "server timeout",
             Self::ToAgent { .. } => "message to an agent",
             Self::ToServer { .. } => "message to a server",
-            Self::EffectDone { .. } => "step of a machine",
-            Self::Exit { .. } => "end of a container",
-            Self::Tick { .. } => "tick of an agent",
-            Self::Save { .. } => "save of an agent",
-            Self::Programmed { .. } => "rules of a node",
-            Self::Call { .. } => "call of a client",
-            Self::Serve(_) => "answer to a client",
+            Self::EffectDone { .. } => "machine step",
+            Self::Exit { .. } => "container exit",
+            Self::Tick { .. } => "agent tick",
+            Self::Save { .. } => "agent save",
+            Self::Programmed { .. } => "node rules update",
+            Self::Call { .. } => "client call",
+            Self::Serve(_) => "client response",
             Self::Repeat(_) => "repeated entry",
         }
     }

@@ -1,4 +1,4 @@
-//! The leader's work on the branches of the repository, as [`leader`] says.
+//! The leader's work on the branches of the repository, as directed by [`leader`].
 
 use leader::PublishWork;
 use model::Timestamp;
@@ -35,12 +35,12 @@ impl World {
             return;
         }
         leading.export_at = None;
-        // A notice does not wait for the pushes that are due.
+        // A notification does not wait for the pushes that are due.
         self.notify();
         let Some(leading) = &mut self.leading else { return };
         let mut late = leading.late_push.take();
         if let Some((at, _)) = late.as_ref().filter(|(at, _)| *at > now) {
-            // The push is under way, and the others wait for it.
+            // The push is in progress, and the others wait for it.
             let at = *at;
             leading.late_push = late;
             return self.export_by(at);
@@ -117,14 +117,14 @@ impl World {
                     drop(self.propose(commands.clone()));
                 }
                 if self.servers_die && rand::Rng::random_ratio(&mut self.rng, 1, 8) {
-                    return Err("the remote took the branch, and not the notes".to_owned());
+                    return Err("the remote accepted the branch, but not the notes".to_owned());
                 }
                 self.repository.write_notes(notes)?;
                 self.crash_between()?;
                 commands
             }
         };
-        self.propose(commands).map(drop).map_err(|_| "another server leads".to_owned())
+        self.propose(commands).map(drop).map_err(|_| "leadership lost".to_owned())
     }
 
     /// Stops the leader at random, or on request, between a push and its acknowledgement.

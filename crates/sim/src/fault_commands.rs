@@ -1,4 +1,4 @@
-//! The commands of scripts that break, stop and mend things.
+//! Script commands that inject and clear faults.
 
 use k8s_openapi::api::core::v1::{Node as CoreNode, Pod};
 use model::{Key, NodeName};
@@ -10,12 +10,12 @@ use super::{
 };
 
 impl Stage {
-    /// Runs a command about a fault, or else one about witnesses.
+    /// Runs a fault command, or falls through to the witness commands.
     pub(super) fn perform_fault(&mut self, keyword: &str, rest: &[&str]) -> CommandResult {
         let world = &mut self.world;
         match (keyword, rest) {
             ("kill", ["leader"]) => {
-                let leader = world.log.leader.ok_or("nobody leads")?;
+                let leader = world.log.leader.ok_or("no leader")?;
                 world.kill_server(leader);
             }
             ("kill", ["servers"]) => {
@@ -99,7 +99,7 @@ impl Stage {
             }
         }
         if victims.is_empty() {
-            return Err(format!("nothing of {what} runs"));
+            return Err(format!("no container of {what} is running"));
         }
         victims.iter().for_each(|(node, id)| self.world.end_container(node, id, code));
         Ok(())
@@ -112,14 +112,15 @@ impl Stage {
             node.machine.running().into_iter().map(|(_, _, id)| (name.clone(), id))
         });
         let running: Vec<_> = running.collect();
-        let (node, id) = running.get(choice % running.len().max(1)).ok_or("nothing runs")?;
+        let (node, id) =
+            running.get(choice % running.len().max(1)).ok_or("no container is running")?;
         self.world.end_container(node, id, 139);
         Ok(())
     }
 
     /// Deletes one of all pods; `choice` may be any number.
     fn delete_any(&mut self, choice: usize) -> CommandResult {
-        let view = self.world.view().ok_or("nobody leads")?;
+        let view = self.world.view().ok_or("no leader")?;
         let pods = view.list::<Pod>(None).map(|(object, _)| object.key().clone());
         let pods: Vec<Key> = pods.collect();
         let pod = pods.get(choice % pods.len().max(1)).ok_or("there is no pod")?;
@@ -133,10 +134,10 @@ impl Stage {
 
     /// Finds the pod with this short name.
     pub(super) fn pod_key(&self, short: &str) -> Result<Key, String> {
-        let view = self.world.view().ok_or("nobody leads")?;
+        let view = self.world.view().ok_or("no leader")?;
         let mut pods = view.list::<Pod>(None).map(|(object, _)| object.key().clone());
         pods.find(|key| self.world.story.names.of(&key.name) == short)
-            .ok_or_else(|| format!("there is no pod {short}"))
+            .ok_or_else(|| format!("pod {short} not found"))
     }
 }
 
@@ -145,7 +146,7 @@ pub(super) fn known(world: &World, name: &str) -> Result<NodeName, String> {
     world.nodes.contains_key(&name).then_some(name).ok_or_else(|| "no such node".to_owned())
 }
 
-/// The place of a server in the log, whose first server has the number 1.
+/// The index of a server in the log; scripts number servers from 1.
 fn server_of(world: &World, number: &str) -> Result<usize, String> {
     let place = parse::<usize>(number)?.checked_sub(1);
     let place = place.filter(|place| *place < world.log.servers.len());

@@ -1,4 +1,4 @@
-//! Witnesses: the paths between agents, their polls, and the commands of scripts about them.
+//! Witnesses: connectivity between agents, their polls, and the related script commands.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -12,7 +12,7 @@ use super::{
 };
 
 impl Stage {
-    /// Runs a command about witnesses, or else one about the repository.
+    /// Runs a witness command, or falls through to the repository commands.
     pub(super) fn perform_fencing(&mut self, keyword: &str, rest: &[&str]) -> CommandResult {
         let world = &mut self.world;
         match (keyword, rest) {
@@ -58,18 +58,18 @@ impl World {
         self.start_agent(name);
     }
 
-    /// Whether a question of one agent reaches another, and its answer comes back.
+    /// Whether one agent's request reaches another, and the response comes back.
     fn reaches(&self, from: &NodeName, to: &NodeName) -> bool {
         let Some((from, to)) = self.nodes.get(from).zip(self.nodes.get(to)) else { return false };
         let share_island = from.island.is_some() && from.island == to.island;
         !from.deaf && !to.deaf && (!from.cut && !to.cut || share_island)
     }
 
-    /// Asks a node's witnesses, if a poll is due.
+    /// Polls a node's witnesses, if a poll is due.
     pub(super) fn poll_witnesses(&mut self, name: &NodeName) {
         let (uptime, clock) = (self.clocks().uptime, self.clock_of(name));
         let agent = self.nodes.get_mut(name).and_then(|node| node.agent.as_mut());
-        let poll = agent.and_then(|agent| agent.fence.begin_poll(agent.manager.desired(), uptime));
+        let poll = agent.and_then(|agent| agent.fence.start_poll(agent.manager.desired(), uptime));
         let Some(mut poll) = poll else { return };
         for witness in std::mem::take(&mut poll.witnesses) {
             let agent = self.nodes.get(&witness.name).and_then(|node| node.agent.as_ref());
@@ -98,7 +98,7 @@ impl World {
         };
         let before = running(self);
         if before.is_empty() {
-            return self.fail("no pod of a StatefulSet runs".to_owned());
+            return self.fail("no StatefulSet pod is running".to_owned());
         }
         self.run_until(self.now + time);
         if let Some((node, pod, _)) = before.difference(&running(self)).next() {
@@ -106,8 +106,8 @@ impl World {
         }
     }
 
-    /// Whether a node has a roster with other members than `named`, of which a new cluster cannot
-    /// know.
+    /// Whether a node has a roster with members other than `named`, which a new cluster cannot know
+    /// about.
     pub(super) fn has_other_roster(&self, named: &[String]) -> bool {
         let named: BTreeSet<NodeName> = named.iter().map(|name| NodeName::new(name)).collect();
         let mut rosters = self.nodes.values().filter_map(|node| node.record.roster.as_ref());

@@ -8,7 +8,7 @@ use super::{
 };
 
 impl Stage {
-    /// Runs a command about the repository, or else a question.
+    /// Runs a repository command, or falls through to the queries.
     pub(super) fn perform_git(&mut self, keyword: &str, rest: &[&str]) -> CommandResult {
         let world = &mut self.world;
         match (keyword, rest) {
@@ -45,7 +45,7 @@ impl Stage {
                 self.put(&format!("{name}-source.yaml"), &value);
             }
             ("sources", []) => {
-                let view = world.view().ok_or("nobody leads")?;
+                let view = world.view().ok_or("no leader")?;
                 let line = |(_, source): (&model::Object, &GitSource)| {
                     let name = source.metadata.name.as_deref().unwrap_or_default();
                     let ready = source.status.conditions.iter().find(|c| c.type_ == "Ready");

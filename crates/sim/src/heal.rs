@@ -7,20 +7,20 @@ use model::NodeName;
 
 use super::{commands::Stage, settle::Rest, world::World};
 
-/// Time limit for a world to come to rest after the last fault: the longest back-off (5 min), the
-/// longest toleration (5 min), and a rollout.
-const PEACE: Duration = Duration::from_secs(25 * 60);
+/// Time limit for a world to settle after the last fault: the longest back-off (5 min), the longest
+/// toleration (5 min), and a rollout.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(25 * 60);
 
 /// The time in which every agent dials once, and lost nodes come back.
 const RETURN: Duration = Duration::from_secs(20);
 
-/// The number of times that a commit in peace may be looked at, half a minute apart: after many
-/// crashes a container waits for up to five minutes.
-const LOOKS_MAX: usize = 40;
+/// Maximum number of health checks after the faults end, half a minute apart: after many crashes a
+/// container waits for up to five minutes.
+const HEALTH_CHECKS_MAX: usize = 40;
 
 impl Stage {
-    /// Ends every fault, pushes a commit that can run, and waits until it does.
-    pub(super) fn make_peace(&mut self) {
+    /// Clears every fault, pushes a valid commit, and waits until it is running.
+    pub(super) fn heal_and_settle(&mut self) {
         self.world.end_faults();
         for node in self.world.nodes.keys().cloned().collect::<Vec<_>>() {
             if let Err(error) = self.world.unschedulable(node.as_str(), false) {
@@ -65,7 +65,7 @@ impl World {
         self.run_until(self.now + RETURN);
     }
 
-    /// The state of the running commit, and whether it is the newest one.
+    /// The state of the applied commit, and whether it is the latest one.
     fn health(&self) -> Option<(bool, CommitStatus)> {
         let view = self.view()?;
         let head = view.head()?.commit.clone();
@@ -74,13 +74,14 @@ impl World {
     }
 
     fn expect_health(&mut self) {
-        if let Rest::Missed(what) = self.settle(PEACE) {
-            return self.fail(format!("no rest after {PEACE:?} of peace: {what}"));
+        if let Rest::Missed(what) = self.settle(SETTLE_TIMEOUT) {
+            return self
+                .fail(format!("not settled after {SETTLE_TIMEOUT:?} without faults: {what}"));
         }
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..HEALTH_CHECKS_MAX {
             match self.health() {
                 Some((true, status)) if status.state == CommitState::Healthy => {
-                    self.settle(PEACE);
+                    self.settle(SETTLE_TIMEOUT);
                     return self.examine_rest();
                 }
                 _ if self.failure.is_some() => return,
@@ -88,6 +89,6 @@ impl World {
             }
         }
         let found = self.health().map(|(is_tip, status)| (is_tip, status.state, status.message));
-        self.fail(format!("in peace, and not healthy: {found:?}"));
+        self.fail(format!("not healthy although all faults have ended: {found:?}"));
     }
 }

@@ -1,15 +1,17 @@
-//! Judges what clients heard from a cluster. Simulated and real runs write it down alike.
+//! Validates the responses that clients received from a cluster. Simulated and real runs record
+//! them in the same way.
 //!
-//! In: calls with their answers, the events of watches, and effects outside the cluster, in the
-//! order in which they happened. Out: every broken promise.
+//! In: calls with their responses, watch events, and effects outside the cluster, in the order in
+//! which they happened. Out: every violated guarantee.
 //!
-//! - The answers about one object are linearizable: one order of all calls explains them, in which
-//!   no call comes before another that had ended when it began. So nothing acknowledged is lost.
-//! - A watch shows every change once, in order.
-//! - No effect on the outside happens twice.
+//! - The responses for one object are linearizable: they are explained by one order of all calls,
+//!   in which no call precedes another that had ended before it started. So nothing acknowledged is
+//!   lost.
+//! - A watch delivers every change once, in order.
+//! - No external effect happens twice.
 //!
-//! Called by the simulator and by the tests of real servers. Never here: clocks; the order in which
-//! things are written down is enough.
+//! Called by the simulator and by the tests of real servers. No clocks are used: the recording
+//! order is enough.
 
 mod order;
 
@@ -17,17 +19,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::Revision;
 
-/// What an object holds; each write of a history has a number of its own. `None` for no object.
+/// The content of an object; each write in a history has a unique number. `None` for no object.
 pub type Content = Option<u64>;
 
-/// What a client wants of an object.
+/// A client's operation on an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
-    /// To read it.
+    /// Reads it.
     Read,
-    /// To put this in its place, whatever it holds; `None` to delete what is there.
+    /// Overwrites it unconditionally; `None` deletes it.
     Write(Content),
-    /// To put `to` in the place of `from`.
+    /// Compare-and-swap: replaces `from` with `to`.
     Exchange {
         /// What the client has read.
         from: Content,
@@ -36,27 +38,27 @@ pub enum Operation {
     },
 }
 
-/// What a client hears.
+/// The response that a client receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Nothing: a write may count or not, now or later.
+    /// No response: a write may or may not take effect, now or later.
     Silence,
-    /// The object holds this.
+    /// The object has this content.
     Found(Content),
-    /// The write counts, and made this revision.
+    /// The write took effect, and created this revision.
     Done(Revision),
-    /// Another content was there, so that nothing changed.
+    /// The content did not match, so nothing changed.
     Refused,
 }
 
-/// One call, with the places in the history where it began and ended.
+/// One call, with its start and end positions in the history.
 #[derive(Clone, Debug)]
 struct Call {
     object: String,
     operation: Operation,
     answer: Answer,
     begin: u64,
-    /// `None` when no answer came.
+    /// `None` if no response arrived.
     end: Option<u64>,
 }
 
@@ -70,10 +72,10 @@ struct Watch {
     events: Vec<(Revision, String, Content)>,
 }
 
-/// What clients did and heard, and what the cluster did outside.
+/// The clients' calls and responses, and the cluster's external effects.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// The number of things written down so far.
+    /// The number of records so far.
     length: u64,
     calls: Vec<Call>,
     watches: Vec<Watch>,
@@ -86,7 +88,7 @@ impl History {
         self.length
     }
 
-    /// Notes that a client calls. Returns the number of the call.
+    /// Records the start of a call. Returns the number of the call.
     pub fn begin(&mut self, object: &str, operation: Operation) -> usize {
         let begin = self.next();
         let object = object.to_owned();
@@ -94,7 +96,7 @@ impl History {
         self.calls.len() - 1
     }
 
-    /// Notes the answer to a call.
+    /// Records the response to a call.
     pub fn end(&mut self, call: usize, answer: Answer) {
         let end = self.next();
         if let Some(call) = self.calls.get_mut(call).filter(|_| answer != Answer::Silence) {
@@ -102,32 +104,33 @@ impl History {
         }
     }
 
-    /// Notes a watch that begins after a revision. Returns the number of the watch.
+    /// Records a watch that starts after a revision. Returns the number of the watch.
     pub fn watch(&mut self, from: Revision) -> usize {
         self.watches.push(Watch { from, upto: from, events: Vec::new() });
         self.watches.len() - 1
     }
 
-    /// Notes an event of a watch.
+    /// Records a watch event.
     pub fn event(&mut self, watch: usize, revision: Revision, object: &str, content: Content) {
         if let Some(watch) = self.watches.get_mut(watch) {
             watch.events.push((revision, object.to_owned(), content));
         }
     }
 
-    /// Notes that a watch has shown all changes up to a revision.
+    /// Records that a watch has delivered all changes up to a revision.
     pub fn reached(&mut self, watch: usize, upto: Revision) {
         if let Some(watch) = self.watches.get_mut(watch) {
             watch.upto = watch.upto.max(upto);
         }
     }
 
-    /// Notes an effect outside the cluster, by a name that no other effect has.
+    /// Records an effect outside the cluster, under a unique name.
     pub fn effect(&mut self, name: String) {
         *self.effects.entry(name).or_default() += 1;
     }
 
-    /// Forgets the calls and watches: another cluster begins, and keeps no promise of this one.
+    /// Clears the calls and watches: a new cluster starts, and is not bound by this one's
+    /// guarantees.
     pub fn restart(&mut self) {
         self.calls.clear();
         self.watches.clear();
@@ -138,7 +141,7 @@ impl History {
         self.calls.len()
     }
 
-    /// Finds every broken promise.
+    /// Finds every violated guarantee.
     pub fn judge(&self) -> Vec<String> {
         let mut broken = Vec::new();
         let mut objects: BTreeMap<&str, Vec<&Call>> = BTreeMap::new();
@@ -190,7 +193,7 @@ impl History {
             let known = *changes.entry(revision).or_insert((object, content));
             if known != (object, content) {
                 let other = (object, content);
-                broken.push(format!("revision {revision} is {known:?} and {other:?}"));
+                broken.push(format!("revision {revision} is both {known:?} and {other:?}"));
             }
         }
         for (number, watch) in self.watches.iter().enumerate() {
@@ -198,14 +201,14 @@ impl History {
             if seen.first().is_some_and(|first| *first <= watch.from)
                 || !seen.is_sorted_by(|a, b| a < b)
             {
-                broken.push(format!("watch {number} is not in order: {seen:?}"));
+                broken.push(format!("watch {number} is out of order: {seen:?}"));
             }
             let seen: BTreeSet<Revision> = seen.into_iter().collect();
             let due = changes.range(watch.from.next()..=watch.upto.max(watch.from.next()));
             let missing = due.filter(|(at, _)| **at <= watch.upto && !seen.contains(at));
             let missing: Vec<&Revision> = missing.map(|(revision, _)| revision).collect();
             if !missing.is_empty() {
-                broken.push(format!("watch {number} has no event of {missing:?}"));
+                broken.push(format!("watch {number} is missing events for revisions {missing:?}"));
             }
         }
     }
@@ -236,7 +239,7 @@ mod tests {
     fn read_must_return_the_last_acknowledged_write() {
         assert_eq!(calls(&[read(None), ONE, read(Some(1)), TWO, read(Some(2))]), [""; 0]);
         let old = calls(&[ONE, TWO, read(Some(1))]);
-        assert!(old[0].contains("no order of all calls explains Found(Some(1))"), "{old:?}");
+        assert!(old[0].contains("no order of the calls explains Found(Some(1))"), "{old:?}");
         assert_eq!(calls(&[ONE, read(None)]).len(), 1);
         assert_eq!(calls(&[TWO, ONE]).len(), 1, "a later write has a higher revision");
     }
@@ -291,9 +294,9 @@ mod tests {
         assert_eq!(watch(&[2, 3], 3), [""; 0]);
         assert_eq!(watch(&[2], 2), [""; 0]);
         assert_eq!(watch(&[], 1), [""; 0]);
-        assert!(watch(&[3], 3)[0].contains("has no event of"));
-        assert!(watch(&[3, 2], 3)[0].contains("not in order"));
-        assert!(watch(&[1, 2, 3], 3)[0].contains("not in order"));
+        assert!(watch(&[3], 3)[0].contains("is missing events for revisions"));
+        assert!(watch(&[3, 2], 3)[0].contains("out of order"));
+        assert!(watch(&[1, 2, 3], 3)[0].contains("out of order"));
     }
 
     #[test]

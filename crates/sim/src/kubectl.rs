@@ -10,7 +10,7 @@ use super::{commands::CommandResult, world::World};
 impl World {
     pub(super) fn write(&mut self, ops: Vec<Op>) -> CommandResult {
         let outcomes = self.propose(vec![Command::Write(ops)]);
-        match outcomes.map_err(|_| "nobody leads")?.into_iter().next() {
+        match outcomes.map_err(|_| "no leader")?.into_iter().next() {
             Some(state::Outcome::Refused(refusal)) => Err(refusal.to_string()),
             _ => Ok(()),
         }
@@ -23,7 +23,7 @@ impl World {
     }
 
     pub(super) fn edit_node(&mut self, node: &str, edit: impl FnOnce(&mut Value)) -> CommandResult {
-        let view = self.view().ok_or("nobody leads")?;
+        let view = self.view().ok_or("no leader")?;
         let key = Key::of::<CoreNode>("", node);
         let mut value = view.object(&key).ok_or_else(|| format!("no node {node}"))?.value();
         edit(&mut value);
@@ -40,7 +40,7 @@ impl World {
 
     pub(super) fn drain(&mut self, node: &str) -> CommandResult {
         self.unschedulable(node, true)?;
-        let view = self.view().ok_or("nobody leads")?;
+        let view = self.view().ok_or("no leader")?;
         let delete = |o: &Object| {
             let (key, uid) = (o.key().clone(), o.uid().to_owned());
             Op::Delete { key, uid, grace_seconds: None }

@@ -1,9 +1,9 @@
-//! The leader: its elections and proposals, the rounds of its controllers, and its words to agents.
+//! The leader: its elections and proposals, its controller rounds, and its messages to agents.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use kinds::{GitReference, GitSourceSpec};
-use leader::{PlanRefusal, ServerFacts, SessionWork};
+use leader::{PlanRejection, ServerFacts, SessionWork};
 use model::{NodeName, RequestId, Timestamp, session::ToAgent};
 use rand::Rng;
 use state::{ClusterConfig, Command, Draft, Entry, Outcome, View};
@@ -22,15 +22,15 @@ use super::{
 const ROUND: Duration = Duration::from_millis(2);
 
 /// The time from a change to the messages that tell agents about it.
-const TELL: Duration = Duration::from_millis(1);
+const DISPATCH_DELAY: Duration = Duration::from_millis(1);
 
 /// The longest time between two rounds (as in `server::leader_tasks::controller_manager`).
 const SERVERS_EVERY: Duration = Duration::from_secs(10);
 
-/// Most rounds in a row without a pause: a controller that never stops planning is a bug.
+/// Maximum consecutive rounds without a pause: a controller that never stops planning is a bug.
 const ROUNDS_MAX: u32 = 300;
 
-/// With chaos, one of so many entries is made while another comes in.
+/// With chaos, one in this many entries races with another.
 const RACED_EVERY: u128 = 5;
 
 /// The source that the cluster follows.
@@ -69,7 +69,7 @@ impl World {
         }
         self.set_up();
         self.changed();
-        self.look_in(Duration::ZERO);
+        self.schedule_poll(Duration::ZERO);
     }
 
     /// Proposes the first entries of a new cluster.
@@ -94,7 +94,7 @@ impl World {
             server.clock.note(before);
             server.clock.note(after);
         }
-        // The leader looks at the list of servers that often.
+        // The leader checks the list of servers at this interval.
         self.drive_by(self.now + SERVERS_EVERY);
     }
 
@@ -113,9 +113,9 @@ impl World {
     pub(super) fn changed(&mut self) {
         let now = self.now;
         self.changed_at = now;
-        self.look_in_time(ROUND);
+        self.schedule_source_work(ROUND);
         self.drive_by(now + ROUND);
-        self.dispatch_by(now + TELL);
+        self.dispatch_by(now + DISPATCH_DELAY);
         self.export_in_time();
         for server in 0..self.log.servers.len() {
             if self.log.is_behind(server) {
@@ -161,8 +161,8 @@ impl World {
         Ok(outcomes)
     }
 
-    /// Proposes commands in one entry, and again when that is outdated. With chaos, some are merged
-    /// with a View that lacks the last entry.
+    /// Proposes commands in one entry, and retries if it is outdated. With chaos, some are merged
+    /// against a View that is missing the last entry.
     fn propose_entry(&mut self, commands: Vec<Command>) -> Result<Vec<Outcome>, NotLeader> {
         let mut draft = Draft::new(commands);
         let mut may_race = self.chaos;
@@ -177,7 +177,7 @@ impl World {
                 return Ok(outcomes);
             }
             if !is_raced {
-                self.fail(format!("an entry from the newest View is outdated: {outcomes:?}"));
+                self.fail(format!("an entry built from the latest View is outdated: {outcomes:?}"));
             }
         }
     }
@@ -209,7 +209,8 @@ impl World {
         Ok(outcomes)
     }
 
-    /// Proposes some entries a second time, as if the answer was lost: at once, or after others.
+    /// Proposes some entries a second time, as if the response was lost: immediately, or after
+    /// others.
     fn repeat_some(&mut self, repeat: Repeat) {
         match self.rng.random_range(0..40) {
             0 | 1 => self.repeat(repeat),
@@ -233,14 +234,14 @@ impl World {
         // Without a leader, the proposer would try once more.
         let Ok(again) = self.log.propose(&entry, || false) else { return };
         if again != outcomes {
-            self.fail(format!("a repeated entry gave {again:?} after {outcomes:?}"));
+            self.fail(format!("a retried entry returned {again:?} after {outcomes:?}"));
         }
         self.changed();
     }
 
-    /// Proposes commands that State must not refuse.
+    /// Proposes commands that State must not reject.
     pub(super) fn record(&mut self, commands: Vec<Command>) -> Result<(), String> {
-        let outcomes = self.propose(commands).map_err(|_| "another server leads".to_owned())?;
+        let outcomes = self.propose(commands).map_err(|_| "leadership lost".to_owned())?;
         let refused = outcomes.into_iter().find_map(|outcome| match outcome {
             Outcome::Refused(refusal) => Some(refusal.to_string()),
             Outcome::Done(_) => None,
@@ -269,7 +270,7 @@ impl World {
         if leading.rounds > ROUNDS_MAX {
             let who: BTreeSet<String> =
                 planned.iter().map(|p| format!("{} {}", p.controller, p.key)).collect();
-            self.fail(format!("planning does not come to rest: {who:?}"));
+            self.fail(format!("planning does not converge: {who:?}"));
             return;
         }
         let outcomes =
@@ -280,8 +281,8 @@ impl World {
             return self.drive_by(now + ROUND);
         };
         let refused = leading.driver.ended(&planned, &outcomes, clocks.now);
-        let text = |refused: &PlanRefusal<'_>| {
-            let PlanRefusal { proposal, refusal, .. } = refused;
+        let text = |refused: &PlanRejection<'_>| {
+            let PlanRejection { proposal, refusal, .. } = refused;
             format!("{} of {}: {refusal}", proposal.controller, proposal.key)
         };
         self.refusals.extend(refused.iter().map(text));
@@ -294,7 +295,7 @@ impl World {
         if self.planted == Some(Defect::EarlyFence) {
             let silent = self.nodes.iter().filter(|(_, node)| node.cut);
             let never = |(name, _): (&NodeName, _)| (name.clone(), Timestamp(0));
-            facts.last_heard = silent.map(never).collect();
+            facts.last_contacts = silent.map(never).collect();
         }
         facts
     }
@@ -310,7 +311,7 @@ impl World {
         }
         match wake {
             Some(at) if at <= self.clocks().now => {
-                self.fail(format!("the driver would spin: {at:?} is due and gave nothing"));
+                self.fail(format!("the driver would spin: {at:?} is due but produced no work"));
             }
             Some(at) => self.drive_by(self.time_of(at)),
             None => {}

@@ -1,8 +1,8 @@
-//! The data that a server has in memory while it leads.
+//! The in-memory state of a server while it is the leader.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use delivery::{notices::NoticeReceiver, source_policy::guests, unpushed::PendingPush};
+use delivery::{notices::NotificationReceiver, source_policy::guests, unpushed::PendingPush};
 use kinds::GitSourceSpec;
 use leader::{
     Agents, Driver, DriverConfig, Notifier, PublishWork, Publisher, Pusher, RepairWork, Repairer,
@@ -14,9 +14,9 @@ use state::{MAIN_SOURCE, View};
 /// The work for a source.
 #[derive(Clone, Debug)]
 pub(super) enum SourceWork {
-    /// To hold the source, or this unit of it, at its running commit.
+    /// Keeps the source, or this unit of it, at its applied commit.
     Keep(String, RepairWork),
-    /// To look at the repository.
+    /// Polls the repository.
     Look,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct FollowedSource {
     pub(super) fetched_at: Option<Timestamp>,
 }
 
-/// The data that a server has in memory while it leads; a new leader starts without it.
+/// The in-memory state of a server while it is the leader; a new leader starts without it.
 #[derive(Debug)]
 pub(super) struct Leadership {
     pub(super) term: u64,
@@ -57,7 +57,7 @@ pub(super) struct Leadership {
     pub(super) late_push: Option<(Timestamp, Push)>,
     pub(super) sources: BTreeMap<String, FollowedSource>,
     pub(super) look_at: Option<Timestamp>,
-    /// When the leader hears that the remote may have something new.
+    /// When the leader is notified that the remote may have changed.
     pub(super) hint_at: Option<Timestamp>,
     /// The number of rounds in a row that proposed commands, and the time of the last one.
     pub(super) rounds: u32,
@@ -68,7 +68,7 @@ impl Leadership {
     pub(super) fn new(
         term: u64,
         config: Arc<DriverConfig>,
-        chat: Option<&NoticeReceiver>,
+        chat: Option<&NotificationReceiver>,
         clocks: Clocks,
         clock: ClockWatch,
     ) -> Self {
@@ -91,7 +91,7 @@ impl Leadership {
         }
     }
 
-    /// Follows the sources of a View. A source with another spec than before is followed anew.
+    /// Tracks the sources of a View. Tracking restarts for a source whose spec changed.
     pub(super) fn follow_sources(&mut self, view: &View) {
         let guests = guests(view).filter(|(_, source)| source.parent().is_none());
         let guests = guests.filter(|(_, source)| !source.spec.suspend);

@@ -1,14 +1,15 @@
 //! Simulates a whole cluster in one thread, from a seed.
 //!
-//! In: a script ([`run`]), or a seed and a length ([`random()`]). Out: the story of the run, or the
-//! first broken guarantee. Servers, agents, machines, the network, the clock and the remote are
-//! simulated as values. The code that decides is the real one (render, State, controllers,
-//! scheduler, the leader's work, the agent's pods, reports). After every entry each State is
-//! checked against its invariants and compared with the other replicas; in a random run, replicas
-//! that began alike share one State. Machines are checked for a container that runs twice, or a pod
-//! on two nodes.
+//! In: a script ([`run`]), or a seed and a duration ([`random()`]). Out: the story (event trace) of
+//! the run, or the first invariant violation. Servers, agents, machines, the network, the clock and
+//! the remote are simulated as values. The decision logic is the production code (render, State,
+//! controllers, scheduler, the leader's work, the agent's pods, reports). After every entry each
+//! State is checked against its invariants and compared with the other replicas; in a random run,
+//! replicas with the same starting point share one State. Machines are checked for a container that
+//! runs twice, or a pod on two nodes.
 //!
-//! Its tests and `mainstay sim` call it. Never here: the real clock, threads, files, the network.
+//! Called by its tests and by `mainstay sim`. It never uses the real clock, threads, files or the
+//! network.
 
 mod agents;
 mod chat;

@@ -1,8 +1,8 @@
-//! The log of the replicas as values: it gives the same results as raft, without raft's messages.
+//! A model of the replicated log: it gives the same results as raft, without raft's messages.
 //!
-//! An entry is committed once a majority of the servers has it on disk. Every majority that elects
-//! a leader includes a server with all committed entries. Followers apply entries later than the
-//! leader, and a server that was down for a long time gets a snapshot.
+//! An entry is committed once a quorum of servers has it on disk. Every quorum that elects a leader
+//! includes a server with all committed entries. Followers apply entries later than the leader, and
+//! a server that was down for a long time gets a snapshot.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,8 +20,8 @@ const BEHIND_MAX: usize = 40;
 /// The number of entries between two snapshots that a server stores itself.
 const SNAPSHOT_EVERY: usize = 100;
 
-/// The number of snapshots that a server keeps (as in `raft::snapshot`): one remains when the other
-/// is damaged.
+/// The number of snapshots that a server keeps (as in `raft::snapshot`): one remains if the other
+/// is corrupt.
 const SNAPSHOTS_MAX: usize = 2;
 
 /// The disk of a server.
@@ -48,7 +48,7 @@ pub(super) struct Server {
     pub(super) state: State,
     /// The number of the snapshot that its State was read from; 0 for a State of entries alone.
     origin: usize,
-    /// The last View that was checked and broke no guarantee.
+    /// The last View that passed the invariant checks.
     looked_at: View,
     /// The server's snapshots on disk, the newest last, each with the number of entries that it
     /// covers.
@@ -66,7 +66,7 @@ impl Server {
     }
 
     /// Whether the server runs and can store entries.
-    fn has_room(&self) -> bool {
+    fn has_disk_space(&self) -> bool {
         self.up && self.disk != Disk::Full
     }
 }
@@ -75,14 +75,14 @@ fn encoded(entry: &Entry) -> Vec<u8> {
     serde_json::to_vec(entry).unwrap_or_else(|e| panic!("{entry:?}: {e}"))
 }
 
-/// There is no leader, or the leader has no majority.
+/// There is no leader, or the leader has no quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NotLeader;
 
 /// The servers, and the committed entries.
 #[derive(Debug, Default)]
 pub(super) struct Log {
-    /// The committed entries as they were read back: what is decoded of an object is shared.
+    /// The committed entries as they were read back; decoded object data is shared.
     entries: Vec<Entry>,
     /// The digest of State after each entry, from the first server that applied the entry.
     digests: Vec<u64>,
@@ -96,22 +96,22 @@ pub(super) struct Log {
     pub(super) examine_every: usize,
     /// The leader's View before the last entry.
     previous: View,
-    /// The newest snapshot that a server made, which the others need not make again.
+    /// The newest snapshot that a server created, which the others can reuse.
     newest: Option<(Arc<[u8]>, usize)>,
     /// The number of snapshots that servers have read.
     restored: usize,
-    /// The States after the last entries, by the number of entries and their [`Server::origin`].
-    /// In a random run, servers of one origin share them: only what a State began with could make
-    /// `apply` give another result.
+    /// The States after the last entries, by entry count and [`Server::origin`]. In a random run,
+    /// servers with the same origin share them: only a State's starting point could make `apply`
+    /// give a different result.
     recent: BTreeMap<(usize, usize), State>,
-    /// A fault that a test has planted.
+    /// A defect injected by a test.
     planted: Option<Defect>,
-    /// The first broken guarantee.
+    /// The first invariant violation.
     pub(super) broken: Option<String>,
 }
 
 impl Log {
-    /// A log without servers, with the fault that a test plants in it.
+    /// A log without servers, with the defect that a test injects.
     pub(super) fn new(planted: Option<Defect>) -> Self {
         Self { planted, ..Self::default() }
     }
@@ -121,16 +121,16 @@ impl Log {
         self.servers.extend((0..count).map(|_| Server { up: true, ..Server::default() }));
     }
 
-    /// Replaces all servers by new machines, which do not run yet and have no entries. The term of
-    /// the next leader is higher all the same.
+    /// Replaces all servers with new ones, which are not running yet and have no entries. The next
+    /// leader still has a higher term.
     pub(super) fn lose_all(&mut self) {
         let (term, examine_every, planted) = (self.term, self.examine_every, self.planted);
         let servers = self.servers.iter().map(|_| Server::default()).collect();
         *self = Self { term, examine_every, servers, planted, ..Self::default() };
     }
 
-    /// Gives all servers, which do not run, the same snapshot to begin with.
-    pub(super) fn begin_from(&mut self, snapshot: &[u8]) {
+    /// Gives all servers, which must not be running, the same initial snapshot.
+    pub(super) fn init_from(&mut self, snapshot: &[u8]) {
         self.servers.iter_mut().for_each(|server| server.keep(snapshot.into(), 0));
     }
 
@@ -152,12 +152,15 @@ impl Log {
         }
         let newest = self.servers.iter().filter(|s| s.up).map(|s| s.stored).max()?;
         if newest != self.entries.len() {
-            let text = format!("{} entries count and a majority has {newest}", self.entries.len());
+            let text = format!(
+                "{} entries are committed, but the quorum has {newest}",
+                self.entries.len()
+            );
             self.broken.get_or_insert(text);
         }
-        // A server without space leads only when it is the only one.
+        // A server with a full disk becomes leader only if it is the only server.
         let is_alone = self.servers.len() == 1;
-        let whole = |s: &Server| s.stored == newest && (s.has_room() || is_alone && s.up);
+        let whole = |s: &Server| s.stored == newest && (s.has_disk_space() || is_alone && s.up);
         let able: Vec<usize> =
             (0..self.servers.len()).filter(|i| whole(&self.servers[*i])).collect();
         let leader = *able.get(pick % able.len().max(1))?;
@@ -169,22 +172,22 @@ impl Log {
 
     /// Whether a majority of the servers can store entries, and the leader is one of them.
     pub(super) fn can_write(&self) -> bool {
-        let able = self.servers.iter().filter(|s| s.has_room()).count();
-        let leads = self.leader.is_some_and(|leader| self.servers[leader].has_room());
+        let able = self.servers.iter().filter(|s| s.has_disk_space()).count();
+        let leads = self.leader.is_some_and(|leader| self.servers[leader].has_disk_space());
         leads && able * 2 > self.servers.len()
     }
 
-    /// Whether another server could lead in the place of a leader without space.
+    /// Whether another server could take over from a leader with a full disk.
     pub(super) fn must_hand_over(&self) -> bool {
-        let Some(leader) = self.leader.filter(|l| !self.servers[*l].has_room()) else {
+        let Some(leader) = self.leader.filter(|l| !self.servers[*l].has_disk_space()) else {
             return false;
         };
         let len = self.entries.len();
         let mut others = self.servers.iter().enumerate().filter(|(i, _)| *i != leader);
-        others.any(|(_, server)| server.has_room() && server.stored == len)
+        others.any(|(_, server)| server.has_disk_space() && server.stored == len)
     }
 
-    /// Takes the newest snapshot from a server's disk, as damage does.
+    /// Removes the newest snapshot from a server's disk, simulating corruption.
     pub(super) fn damage_snapshot(&mut self, server: usize) {
         let snapshots = &mut self.servers[server].snapshots;
         if snapshots.len() > 1 {
@@ -192,7 +195,7 @@ impl Log {
         }
     }
 
-    /// The entry of a draft. `is_raced` says that another entry came in while it was made.
+    /// The entry for a draft. `is_raced` means that another entry arrived while it was being built.
     pub(super) fn entry(
         &self,
         draft: &Draft,
@@ -213,7 +216,7 @@ impl Log {
     }
 
     /// Appends an entry and applies it on the leader. `late` selects followers that store the entry
-    /// later, as long as a majority has it at once.
+    /// later, as long as a quorum has it immediately.
     pub(super) fn propose(
         &mut self,
         entry: &Entry,
@@ -241,8 +244,8 @@ impl Log {
         let mut have = 0;
         let order = (0..self.servers.len()).map(|i| (leader + i) % self.servers.len());
         for i in order.collect::<Vec<_>>() {
-            let able = self.servers[i].has_room();
-            // With this entry, a follower also gets the earlier entries that it lacks.
+            let able = self.servers[i].has_disk_space();
+            // With this entry, a follower also gets the earlier entries that it is missing.
             if able && (have < majority || !late()) {
                 self.servers[i].stored = self.entries.len();
                 have += 1;
@@ -255,7 +258,7 @@ impl Log {
     pub(super) fn follow(&mut self, server: usize) {
         let len = self.entries.len();
         let this = &self.servers[server];
-        if !this.has_room() || self.leader.is_none() {
+        if !this.has_disk_space() || self.leader.is_none() {
             return;
         }
         let source = self.leader.filter(|l| *l != server && self.servers[*l].applied == len);
@@ -376,7 +379,8 @@ impl Log {
 
     fn store_snapshot(&mut self, server: usize) {
         let this = &mut self.servers[server];
-        // Each server of a script makes its own, and each is read again after a restart.
+        // In a script, each server creates its own snapshot, and each is read again after a
+        // restart.
         let same = self.newest.clone().filter(|(_, at)| *at == this.applied);
         let (bytes, index) = same
             .filter(|_| self.examine_every > 1)
@@ -405,12 +409,12 @@ impl Log {
         }
     }
 
-    /// Checks the State of every server for a broken guarantee.
+    /// Checks the invariants of every server's State.
     pub(super) fn examine_all(&mut self) {
         (0..self.servers.len()).for_each(|server| self.examine(server));
     }
 
-    /// Checks a whole State for a broken guarantee.
+    /// Checks the invariants of a whole State.
     fn examine(&mut self, server: usize) {
         let this = &mut self.servers[server];
         this.looked_at = this.state.view().clone();
@@ -418,7 +422,7 @@ impl Log {
         self.judge(server, found);
     }
 
-    /// Checks the changes since the last check for a broken guarantee.
+    /// Checks the invariants for the changes since the last check.
     fn examine_step(&mut self, server: usize) {
         let this = &mut self.servers[server];
         let before = std::mem::replace(&mut this.looked_at, this.state.view().clone());

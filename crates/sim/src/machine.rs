@@ -39,7 +39,7 @@ pub(super) struct Behaviour {
     pub(super) stubborn: BTreeSet<String>,
 }
 
-/// The end of a container, in the future.
+/// A future container exit.
 #[derive(Clone, Debug)]
 pub(super) struct Ending {
     pub(super) id: String,
@@ -57,18 +57,18 @@ pub(super) struct Machine {
     pub(super) powered: bool,
     /// The number of starts of the machine; effects from before the last start are dropped.
     pub(super) boot: u64,
-    /// Whether the container runtime does not answer.
+    /// Whether the container runtime is unresponsive.
     pub(super) hangs: bool,
     pods: BTreeMap<String, MachinePod>,
     images: BTreeSet<String>,
     /// The image and name of each container.
     made: BTreeMap<String, (String, String)>,
     count: u64,
-    /// The uids of pods with a call that ended after the agent which made it.
+    /// The UIDs of pods with a call that completed after the calling agent exited.
     pub(super) late: BTreeSet<String>,
-    /// The folders with the data of claims.
+    /// The directories with PVC data.
     pub(super) storage: Storage,
-    /// The first broken guarantee.
+    /// The first invariant violation.
     pub(super) broken: Option<String>,
 }
 
@@ -80,13 +80,13 @@ impl Machine {
 
     /// Lists all pods on the machine.
     pub(super) fn list(&self) -> Result<BTreeMap<String, MachinePod>, Error> {
-        if self.hangs { Err(no_answer()) } else { Ok(self.pods.clone()) }
+        if self.hangs { Err(no_response()) } else { Ok(self.pods.clone()) }
     }
 
     /// Finds one pod.
     pub(super) fn look(&self, uid: &str) -> Result<Option<Box<MachinePod>>, Error> {
         if self.hangs {
-            return Err(no_answer());
+            return Err(no_response());
         }
         Ok(self.pods.get(uid).cloned().map(Box::new))
     }
@@ -113,7 +113,7 @@ impl Machine {
         running
     }
 
-    /// Carries out one step. Returns the later end of the container, if it ends by itself.
+    /// Performs one step. Returns the container's future exit, if it exits on its own.
     pub(super) fn step(
         &mut self,
         want: &Assignment,
@@ -124,7 +124,7 @@ impl Machine {
         behaviour: &Behaviour,
     ) -> (Result<Option<String>, Error>, Option<Ending>) {
         if self.hangs {
-            return (Err(no_answer()), None);
+            return (Err(no_response()), None);
         }
         let mut ending = None;
         let result = match (step, make) {
@@ -185,7 +185,7 @@ impl Machine {
                 found.volumes.clear();
                 Ok(())
             }
-            (other, _) => Err(Error::Refused(format!("{other:?} is not a step for a machine"))),
+            (other, _) => Err(Error::Refused(format!("{other:?} is not a machine step"))),
         };
         let left = |f: &MachinePod| f.sandbox.is_some() || !f.containers.is_empty() || f.directory;
         self.pods.retain(|_, found| left(found));
@@ -231,7 +231,8 @@ impl Machine {
             *other != uid && found.claimed == Some(ip) && (runs || !self.late.contains(*other))
         };
         if let Some((holder, _)) = self.pods.iter().find(holds) {
-            let text = format!("{}: {ip} is {holder}'s and given to {uid}", self.name);
+            let text =
+                format!("{}: {ip} belongs to {holder}, but was assigned to {uid}", self.name);
             self.broken.get_or_insert(text);
         }
     }
@@ -285,11 +286,11 @@ impl Machine {
         let list = list.unwrap_or_default();
         let others = list.iter().any(|c| c.id != id && c.state.is_running());
         if others {
-            let text = format!("{}: container {name} of {uid} runs twice", self.name);
+            let text = format!("{}: container {name} of {uid} is running twice", self.name);
             self.broken.get_or_insert(text);
         }
         match list.iter_mut().find(|c| c.id == id) {
-            _ if !runs => Err(Error::Refused("its sandbox does not run".into())),
+            _ if !runs => Err(Error::Refused("its sandbox is not running".into())),
             Some(container) => {
                 container.state = State::Running(now);
                 Ok(())
@@ -298,7 +299,7 @@ impl Machine {
         }
     }
 
-    /// When and how a container ends by itself; `None` when it does not.
+    /// When and how a container exits on its own; `None` if it does not.
     fn ending(&self, id: &str, behaviour: &Behaviour) -> Option<Ending> {
         let (image, _) = self.made.get(id)?;
         let (code, after) = *behaviour.ending.get(image)?;
@@ -307,7 +308,7 @@ impl Machine {
     }
 
     /// Stores the last log lines of a container that has ended.
-    pub(super) fn note_last_words(&mut self, ending: &Ending) {
+    pub(super) fn store_last_logs(&mut self, ending: &Ending) {
         let mut all = self.pods.values_mut().flat_map(|f| f.containers.values_mut().flatten());
         if let Some(container) = all.find(|c| c.id == ending.id)
             && let State::Exited(exit) = &mut container.state
@@ -335,14 +336,14 @@ impl Machine {
         None
     }
 
-    /// Sends a container the signal to stop; returns the end that follows.
+    /// Sends a container the stop signal; returns the resulting exit.
     pub(super) fn terminate(
         &self,
         id: &str,
         behaviour: &Behaviour,
     ) -> (Result<(), Error>, Option<Ending>) {
         if self.hangs {
-            return (Err(no_answer()), None);
+            return (Err(no_response()), None);
         }
         let image = self.made.get(id).map(|(image, _)| image.as_str()).unwrap_or_default();
         let stops = !behaviour.stubborn.contains(image);
@@ -356,7 +357,7 @@ impl Machine {
     /// Finds an image on the machine.
     pub(super) fn find_image(&self, image: &str) -> Result<Option<FoundImage>, Error> {
         if self.hangs {
-            return Err(no_answer());
+            return Err(no_response());
         }
         let found = || FoundImage { id: format!("docker://sha256:{image}"), user: String::new() };
         Ok(self.images.contains(image).then(found))
@@ -369,7 +370,7 @@ impl Machine {
         behaviour: &Behaviour,
     ) -> Result<Option<FoundImage>, Error> {
         if self.hangs {
-            return Err(no_answer());
+            return Err(no_response());
         }
         if behaviour.missing.contains(image) {
             return Err(Error::NotFound(format!("manifest for {image} not found")));
@@ -433,11 +434,11 @@ fn exited(state: &State, code: i32, now: Timestamp) -> Option<State> {
     Some(State::Exited(Exit { code, started, finished: now, ..Exit::default() }))
 }
 
-/// Docker refuses a second container with the same name.
+/// Docker rejects a second container with the same name.
 fn name_in_use() -> Error {
     Error::Refused("the container name is already in use".into())
 }
 
-fn no_answer() -> Error {
-    Error::Unreachable("no answer within 10 s".into())
+fn no_response() -> Error {
+    Error::Unreachable("no response within 10 s".into())
 }

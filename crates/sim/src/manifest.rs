@@ -1,4 +1,4 @@
-//! Makes small manifests from a few words: `deploy web image=web:1 replicas=2`.
+//! Builds small manifests from a few words: `deploy web image=web:1 replicas=2`.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use kinds::GitSourceSpec;
 use serde_json::{Value, json};
 
 /// The options of one object: `image=web:1 replicas=2`.
-pub(super) type Words = BTreeMap<String, String>;
+pub(super) type ObjectOptions = BTreeMap<String, String>;
 
 /// Parses `key=value` words; a word without `=` has the value `true`.
-pub(super) fn words(text: &[&str]) -> Words {
+pub(super) fn words(text: &[&str]) -> ObjectOptions {
     let pair = |word: &&str| match word.split_once('=') {
         Some((key, value)) => (key.to_owned(), value.to_owned()),
         None => ((*word).to_owned(), "true".to_owned()),
@@ -22,7 +22,7 @@ pub(super) fn split(name: &str) -> (&str, &str) {
     name.split_once('/').unwrap_or(("default", name))
 }
 
-fn number(words: &Words, key: &str) -> Option<i64> {
+fn number(words: &ObjectOptions, key: &str) -> Option<i64> {
     words.get(key)?.parse().ok()
 }
 
@@ -42,7 +42,7 @@ fn metadata(name: &str) -> Value {
 /// `history`, `paused`, `cpu`, `memory`, `grace`, `select=label:value`, `tolerate=key[:seconds]`,
 /// `spread`, `apart`, `config=name`, `probe=no`, `liveness`, `wave`, `after`, `class`, `claim`; for
 /// a large template `pad=bytes`; for a StatefulSet also `partition`, `policy`, `volume=name`.
-pub(super) fn deployment(name: &str, words: &Words) -> Value {
+pub(super) fn deployment(name: &str, words: &ObjectOptions) -> Value {
     let (_, app) = split(name);
     let kind = words.get("kind").map_or("Deployment", String::as_str);
     let is_deployment = kind == "Deployment";
@@ -115,7 +115,7 @@ fn padding(bytes: usize) -> Value {
     (0..bytes).step_by(VARIABLE_BYTES).map(variable).collect()
 }
 
-fn pod_spec(app: &str, words: &Words) -> Value {
+fn pod_spec(app: &str, words: &ObjectOptions) -> Value {
     let default = format!("{app}:1");
     let image = words.get("image").unwrap_or(&default);
     let mut container = json!({
@@ -183,7 +183,7 @@ fn pod_spec(app: &str, words: &Words) -> Value {
 }
 
 /// A Pod without an owner. Words as for a Deployment, and `restart`, `active` (seconds).
-pub(super) fn pod(name: &str, words: &Words) -> Value {
+pub(super) fn pod(name: &str, words: &ObjectOptions) -> Value {
     let mut spec = pod_spec(split(name).1, words);
     if let Some(policy) = words.get("restart") {
         spec["restartPolicy"] = policy.as_str().into();
@@ -198,7 +198,7 @@ pub(super) fn pod(name: &str, words: &Words) -> Value {
 
 /// A Job. Words as for a Deployment, and `completions`, `parallelism`, `limit` (of failures),
 /// `ttl`, `deadline` (of the Job), `restart`, `hook`, `hook-delete`.
-pub(super) fn job(name: &str, words: &Words) -> Value {
+pub(super) fn job(name: &str, words: &ObjectOptions) -> Value {
     let mut pod = pod_spec(split(name).1, words);
     pod["restartPolicy"] = words.get("restart").map_or("Never", String::as_str).into();
     if let Some(containers) = pod["containers"].as_array_mut() {
@@ -235,7 +235,7 @@ pub(super) fn job(name: &str, words: &Words) -> Value {
 
 /// A CronJob. Words as for a Job, and `schedule` (with `_` for spaces), `zone`, `policy`, `late`
 /// (seconds), `suspend`, `keep` (the number of successful Jobs to keep).
-pub(super) fn cron_job(name: &str, words: &Words) -> Value {
+pub(super) fn cron_job(name: &str, words: &ObjectOptions) -> Value {
     let schedule = words.get("schedule").map_or("* * * * *".to_owned(), |s| s.replace('_', " "));
     let template = json!({ "spec": job(name, words)["spec"] });
     let mut spec = json!({ "schedule": schedule, "jobTemplate": template });
@@ -260,7 +260,7 @@ pub(super) fn cron_job(name: &str, words: &Words) -> Value {
 
 /// A Service for the pods of the Deployment with the same name (or the name in `app=`). Words:
 /// `type`, `port`, `node-port`.
-pub(super) fn service(name: &str, words: &Words) -> Value {
+pub(super) fn service(name: &str, words: &ObjectOptions) -> Value {
     let app = words.get("app").map_or(split(name).1, String::as_str);
     let mut port = json!({ "port": number(words, "port").unwrap_or(80), "targetPort": 8080 });
     if let Some(number) = number(words, "node-port") {
@@ -273,8 +273,8 @@ pub(super) fn service(name: &str, words: &Words) -> Value {
     json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata(name), "spec": spec })
 }
 
-/// A claim. Words: `size`, `class`, `mode`.
-pub(super) fn claim(name: &str, words: &Words) -> Value {
+/// A PVC. Words: `size`, `class`, `mode`.
+pub(super) fn claim(name: &str, words: &ObjectOptions) -> Value {
     let word = |key: &str, or: &str| words.get(key).cloned().unwrap_or_else(|| or.to_owned());
     let mut spec = json!({
         "accessModes": [word("mode", "ReadWriteOnce")],
@@ -290,7 +290,7 @@ pub(super) fn claim(name: &str, words: &Words) -> Value {
 }
 
 /// A ConfigMap with these words as its data.
-pub(super) fn config_map(name: &str, words: &Words) -> Value {
+pub(super) fn config_map(name: &str, words: &ObjectOptions) -> Value {
     json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata(name), "data": words })
 }
 
@@ -300,7 +300,7 @@ pub(super) fn namespace(name: &str) -> Value {
 }
 
 /// A source in the same repository as `main`: `path=apps atomic=unit after=db`.
-pub(super) fn source(name: &str, main: &GitSourceSpec, words: &Words) -> Value {
+pub(super) fn source(name: &str, main: &GitSourceSpec, words: &ObjectOptions) -> Value {
     let word = |key: &str| words.get(key).map(String::as_str).unwrap_or_default();
     let after: Vec<&str> = word("after").split(',').filter(|name| !name.is_empty()).collect();
     let mut spec = json!({
@@ -318,6 +318,6 @@ pub(super) fn source(name: &str, main: &GitSourceSpec, words: &Words) -> Value {
 /// The text of a manifest, as a person would write it.
 pub(super) fn yaml(value: &Value) -> Vec<u8> {
     serde_yaml::to_string(value)
-        .unwrap_or_else(|e| panic!("JSON is YAML, and yet: {e}"))
+        .unwrap_or_else(|e| panic!("cannot serialize JSON as YAML: {e}"))
         .into_bytes()
 }

@@ -52,13 +52,13 @@ pub(super) struct Node {
     pub(super) deaf: bool,
     /// The servers from and to which all packets are dropped.
     pub(super) cut_from: BTreeSet<usize>,
-    /// The time that each message takes in addition.
+    /// The extra delay of each message.
     pub(super) delay: Duration,
-    /// How far somebody has set the wall clock ahead; negative for back.
+    /// The offset of the wall clock; negative if it is set back.
     pub(super) clock_ahead_ms: i64,
     /// The session and the time of the last message that arrives at each end.
     pub(super) last_arrival: BTreeMap<End, (u64, Timestamp)>,
-    /// Whether the agent does not repeat its reports (a fault that a test has planted).
+    /// Whether the agent fails to resend its reports (a defect injected by a test).
     pub(super) is_silent: bool,
     /// The number of times that the agent was started.
     pub(super) epoch: u64,
@@ -100,7 +100,7 @@ pub(super) struct AgentOutput {
     pub(super) save: bool,
     /// The generation of the rules that the agent sets up.
     pub(super) programs: Option<Revision>,
-    /// A broken guarantee.
+    /// An invariant violation.
     pub(super) broken: Option<String>,
 }
 
@@ -200,7 +200,7 @@ impl Node {
             agent.pause = DIAL_PAUSE.0;
         }
         let effects = agent.manager.apply(node_manager::Event::SessionClosed, now);
-        assert!(effects.is_empty(), "the end of a session has effects: {effects:?}");
+        assert!(effects.is_empty(), "closing a session produced effects: {effects:?}");
         let pause = agent.pause;
         agent.pause = (pause * 2).min(DIAL_PAUSE.1);
         pause
@@ -216,7 +216,7 @@ impl Node {
         self.flush(now, output)
     }
 
-    /// Notes that the Service proxy has programmed a generation.
+    /// Records that the Service proxy has programmed a generation.
     pub(super) fn programmed(&mut self, generation: Revision, now: Timestamp) -> AgentOutput {
         let mut output = AgentOutput::default();
         let status = ProxyStatus { programmed: Some(generation), ..ProxyStatus::default() };
@@ -274,7 +274,8 @@ impl Node {
             }
             E::Save { .. } => output.save = true,
             E::RejectUpdate(error) => {
-                let text = format!("{}: a leader of now says something old: {error}", self.name);
+                let text =
+                    format!("{}: the current leader sent a stale update: {error}", self.name);
                 output.broken = Some(text);
             }
             E::SyncVolumes(objects) => {
@@ -315,7 +316,7 @@ impl Node {
         Clocks { now, uptime: Timestamp(now.0 - self.clock_ahead_ms).since(START) }
     }
 
-    /// Notes the leader's answer to a heartbeat.
+    /// Records the leader's response to a heartbeat.
     fn renew(
         &mut self,
         at: Timestamp,
@@ -330,7 +331,7 @@ impl Node {
         self.pass_lease(now, output);
     }
 
-    /// Notes the answers of witnesses.
+    /// Records the responses of witnesses.
     pub(super) fn end_poll(&mut self, poll: Poll, now: Timestamp) -> AgentOutput {
         let (uptime, mut output) = (self.clocks(now).uptime, AgentOutput::default());
         if let Some(agent) = &mut self.agent {
@@ -373,7 +374,7 @@ impl Node {
         }
     }
 
-    /// The time at which the agent needs the next tick, by a clock that is right.
+    /// The time at which the agent needs the next tick, in true time.
     pub(super) fn wake(&self) -> Option<Timestamp> {
         let agent = self.agent.as_ref()?;
         let pods = agent.pods.wake().map(|at| Timestamp(at.0.saturating_sub(self.clock_ahead_ms)));

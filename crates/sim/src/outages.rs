@@ -1,8 +1,8 @@
-//! The invariant that what is reported Healthy is running: a commit is not Healthy while one of its
-//! workloads has been without any pod for longer than the cluster may take to notice.
+//! The invariant that a Healthy commit is really running: a commit is not Healthy while one of its
+//! workloads has had no pod for longer than the cluster may take to notice.
 //!
 //! The evidence is the pods in State and the containers on the machines, never the status of a
-//! workload or the code that judges health.
+//! workload or the code that evaluates health.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -23,8 +23,8 @@ const SEARCH_EVERY: Duration = Duration::from_secs(1);
 /// The longest time without a ready pod: the 30 s of a commit's grace, and some for its controller.
 const UNREADY_MAX: Duration = Duration::from_secs(35);
 
-/// The longest time without a running container: before the grace begins, the node of the pods may
-/// be silent for 50 s.
+/// The longest time without a running container: before the grace period starts, the pods' node may
+/// be unreachable for 50 s.
 const STOPPED_MAX: Duration = Duration::from_secs(95);
 
 /// The workloads that are down, as an observer of the whole world sees them.
@@ -46,8 +46,8 @@ struct Outage {
     key: Key,
     unready_since: Option<Timestamp>,
     stopped_since: Option<Timestamp>,
-    /// Whether the last search found the commit wrongly Healthy already. One search is not enough,
-    /// because a commit that has just become the head is not judged yet.
+    /// Whether the last search already found the commit wrongly Healthy. One search is not enough,
+    /// because a commit that has just become the head has not been evaluated yet.
     is_overdue: bool,
 }
 
@@ -67,7 +67,7 @@ impl Outages {
         self.examine(view, machines, now)
     }
 
-    /// Notes the current term and the offset of the servers' clocks.
+    /// Records the current term and the offset of the servers' clocks.
     pub(super) fn follow_leader(&mut self, term: u64, clock_ahead_ms: i64) {
         if self.leader != (term, clock_ahead_ms) {
             self.open.clear();
@@ -116,7 +116,7 @@ impl Outage {
             pods.iter().filter_map(|pod| pod.view::<Pod>()).any(controllers::pods::is_ready);
         let runs =
             |pod: &&Object| machines.iter().flat_map(|m| m.uids()).any(|u| u == (pod.uid(), true));
-        // Nobody can know what runs under a container runtime that hangs.
+        // It is impossible to know what is running under a hung container runtime.
         let may_run = machines.iter().any(|machine| machine.hangs) || pods.iter().any(runs);
         let since = |before: Option<Timestamp>| before.unwrap_or(now);
         self.unready_since = (!is_ready).then(|| since(self.unready_since));
@@ -139,7 +139,7 @@ impl Outage {
         self.is_overdue = true;
         let (commit, key) = (head.short(), &self.key);
         was_overdue
-            .then(|| format!("{commit} is Healthy, and {key} has had no {what} for {seconds} s"))
+            .then(|| format!("{commit} is Healthy, but {key} has had no {what} for {seconds} s"))
     }
 }
 

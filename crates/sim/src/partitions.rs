@@ -10,15 +10,15 @@ use super::{commands::Stage, defect::Defect, random::Failure, world::World};
 /// The number of times that faults begin, last beyond the fencing period, and end.
 const EPISODES: usize = 3;
 
-/// Most nodes of a run, those that join later included.
+/// Maximum number of nodes in a run, including those that join later.
 const NODES_MAX: usize = 6;
 
-/// The seconds between two faults: within a heartbeat, around the silence of a witness, around the
-/// end of a lease, and beyond the fencing period.
+/// The seconds between two faults: within a heartbeat, around a witness's timeout, around lease
+/// expiry, and beyond the fencing period.
 const PAUSES: [u32; 8] = [1, 4, 14, 20, 60, 110, 130, 200];
 
-/// Runs a cluster through long partitions, outages of its servers, changes of its nodes and an
-/// upgrade. `planted` is a fault that a test plants in it.
+/// Runs a cluster through long partitions, server outages, node changes and an upgrade. `planted`
+/// is a defect that a test injects.
 pub fn partitions(seed: u64, planted: Option<Defect>) -> Result<(), Failure> {
     let mut stage = Stage::new(World::new(seed, planted));
     stage.world.story.is_muted = true;
@@ -48,7 +48,7 @@ impl Script {
         script.commands
     }
 
-    /// Adds commands that `;` separates.
+    /// Adds `;`-separated commands.
     fn push(&mut self, commands: &str) {
         self.commands.extend(commands.split("; ").map(str::to_owned));
     }
@@ -140,7 +140,7 @@ impl Script {
         self.push("wait 40s");
     }
 
-    /// Ends the upgrade, and then takes away all servers or their majority.
+    /// Completes the upgrade, and then stops all servers or a majority of them.
     fn end(&mut self) {
         self.push("upgrade servers");
         for node in self.nodes.clone() {

@@ -1,4 +1,4 @@
-//! Answers the questions of scripts.
+//! Handles script queries.
 
 use k8s_openapi::api::core::v1::{Event, Node as CoreNode, Pod, Service};
 use model::{GroupKind, Key, Object};
@@ -8,9 +8,9 @@ use state::{MAIN_SOURCE, View};
 use super::commands::Stage;
 
 impl Stage {
-    /// Answers one question.
+    /// Runs one query.
     pub(super) fn ask(&mut self, keyword: &str, rest: &[&str]) -> Result<(), String> {
-        // These questions need no server: they read the machines and the repository.
+        // These queries need no server: they read the machines and the repository.
         let text = match (keyword, rest) {
             ("containers", []) => self.containers(),
             ("git", ["log", "mainstay/status"]) => self.diary(),
@@ -22,15 +22,15 @@ impl Stage {
                 paths.map(|path| format!("{path}\n")).collect()
             }
             _ => {
-                let view = self.world.view().ok_or("nobody leads")?;
-                self.ask_view(keyword, rest, &view)?
+                let view = self.world.view().ok_or("no leader")?;
+                self.query_view(keyword, rest, &view)?
             }
         };
         self.world.story.say(if text.is_empty() { "nothing" } else { &text });
         Ok(())
     }
 
-    fn ask_view(&self, keyword: &str, rest: &[&str], view: &View) -> Result<String, String> {
+    fn query_view(&self, keyword: &str, rest: &[&str], view: &View) -> Result<String, String> {
         Ok(match (keyword, rest) {
             ("status", []) => status(view),
             ("unhealthy", []) => {
@@ -75,7 +75,7 @@ impl Stage {
         self.world.repository.status.iter().map(line).collect()
     }
 
-    /// The desired branch and the proposed reverts, newest first, with whole messages.
+    /// The tracked branch and the proposed reverts, newest first, with full messages.
     fn branches(&self) -> String {
         let repository = &self.world.repository;
         let mut text = String::new();
@@ -144,7 +144,7 @@ impl Stage {
 
     fn describe(&self, view: &View, name: &str) -> Result<String, String> {
         let key = self.pod_key(name)?;
-        let object = view.object(&key).ok_or("it is gone")?;
+        let object = view.object(&key).ok_or("the pod no longer exists")?;
         let pod = object.view::<Pod>().cloned().unwrap_or_default();
         let status = pod.status.unwrap_or_default();
         let mut text = format!("phase {}\n", status.phase.unwrap_or_default());
@@ -244,7 +244,7 @@ fn get(view: &View, kind: &str, name: &str) -> Result<String, String> {
     let (namespace, name) = super::manifest::split(name);
     let kinds = [("apps", "Deployment"), ("", "Service"), ("", "ConfigMap"), ("", "Node")];
     let found = kinds.iter().find(|(_, k)| k.eq_ignore_ascii_case(kind));
-    let (group, kind) = found.ok_or_else(|| format!("get {kind}: not shown here"))?;
+    let (group, kind) = found.ok_or_else(|| format!("get {kind}: unsupported kind"))?;
     let namespace = if *kind == "Node" { "" } else { namespace };
     let key = Key::new(GroupKind::new(group, kind), namespace, name);
     let object = view.object(&key).ok_or_else(|| format!("there is no {key}"))?;

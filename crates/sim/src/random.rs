@@ -1,8 +1,8 @@
-//! Random runs: commits, reverts and faults from a seed, and then a time without faults, after
+//! Random runs: commits, reverts and faults from a seed, and then a period without faults, after
 //! which everything must work.
 //!
-//! A run is a script that is written while it is played, so that a failure can be played again and
-//! made shorter.
+//! A run is recorded as a script while it executes, so that a failure can be replayed and
+//! minimized.
 
 mod stateful;
 
@@ -29,16 +29,17 @@ const PAUSE: Duration = Duration::from_secs(4);
 /// The average number of commits and faults that even the shortest run has.
 const OPERATIONS_MIN: u32 = 4;
 
-/// The longest duration of a fault, in pauses: in a long run, longer than a node may be silent.
+/// The longest duration of a fault, in pauses: in a long run, longer than a node is allowed to be
+/// unreachable.
 const FAULT_PAUSES_MAX: f64 = 17.5;
 
-/// One of so many long runs has a workload that is down until the faults end.
+/// One in this many long runs has a workload that is down until the faults end.
 const OUTAGE_EVERY: u64 = 4;
 
-/// The number of people with kubectl.
+/// The number of kubectl clients.
 const CLIENTS: usize = 3;
 
-/// One of so many commits has workloads whose rounds exceed a log entry.
+/// One in this many commits has workloads whose rounds exceed a log entry.
 const LARGE_EVERY: u64 = 101;
 
 /// The workloads that random commits change.
@@ -70,7 +71,7 @@ pub struct Summary {
     pub entries: usize,
     /// The number of elections.
     pub terms: u64,
-    /// Commands of controllers that State refused.
+    /// Controller commands that State rejected.
     pub refusals: usize,
     /// The simulated seconds of the whole run.
     pub seconds: i64,
@@ -96,13 +97,13 @@ impl fmt::Display for Summary {
     }
 }
 
-/// A broken guarantee.
+/// An invariant violation.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("seed {seed}: {what}")]
 pub struct Failure {
     /// The seed that reproduces the failure.
     pub seed: u64,
-    /// The broken guarantee.
+    /// The violated invariant.
     pub what: String,
     /// The commands of the run.
     pub script: String,
@@ -110,10 +111,13 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The end of the story, as the script tells it.
+    /// The end of the story, from replaying the script.
     pub fn steps(&self) -> String {
         match play(&self.script, self.planted) {
-            Ok(_) => "the script does not fail: the run depends on more than its seed".to_owned(),
+            Ok(_) => {
+                "the script does not reproduce the failure: the run depends on more than its seed"
+                    .to_owned()
+            }
             Err(stop) => {
                 let lines: Vec<&str> = stop.text.lines().collect();
                 lines[lines.len().saturating_sub(TAIL)..].join("\n")
@@ -121,15 +125,15 @@ impl Failure {
         }
     }
 
-    /// The fewest commands that were found to break a guarantee, as a script. The search ends when
-    /// `may_go_on` is no longer true.
+    /// The shortest script found that violates an invariant. The search stops when `may_go_on`
+    /// returns false.
     pub fn shortened(&self, may_go_on: impl Fn() -> bool) -> String {
         shorten(&self.script, &self.what, self.planted, may_go_on)
     }
 }
 
-/// Runs a random cluster for a span of simulated time, then waits until it is at rest. `planted` is
-/// a fault that a test plants in it.
+/// Runs a random cluster for a span of simulated time, then waits until it settles. `planted` is a
+/// defect that a test injects.
 pub fn random(seed: u64, span: Duration, planted: Option<Defect>) -> Result<Summary, Failure> {
     let mut run = RandomRun::new(seed, span, planted);
     run.play(span);
@@ -170,7 +174,7 @@ struct RandomRun {
     seed: u64,
     /// Whether the run is one of very many: its cluster and its commits are small.
     is_short: bool,
-    /// Whether the run also has claims, hooks and operational writes.
+    /// Whether the run also has PVCs, hooks and operational writes.
     is_stateful: bool,
 }
 
@@ -210,10 +214,10 @@ impl RandomRun {
             }
         }
         if is_stateful {
-            run.begin_stateful();
+            run.init_stateful();
         }
         if !is_short && seed.is_multiple_of(OUTAGE_EVERY) {
-            run.begin_outage(seed / OUTAGE_EVERY);
+            run.start_outage(seed / OUTAGE_EVERY);
         }
         run.perform(format!("clients {CLIENTS}"));
         run
@@ -221,7 +225,7 @@ impl RandomRun {
 
     /// Commits a workload, lets it become healthy, and breaks it for the rest of the run. `choice`
     /// selects its kind and its fault.
-    fn begin_outage(&mut self, choice: u64) {
+    fn start_outage(&mut self, choice: u64) {
         let kinds = ["StatefulSet", "DaemonSet", "ReplicaSet", "Deployment"];
         let kind = kinds[(choice % 4) as usize];
         self.perform("nodes label.role=store store".to_owned());
@@ -324,7 +328,7 @@ impl RandomRun {
             self.perform("deploy-many large 4 replicas=2 grace=1 pad=140000".to_owned());
         }
         match choice {
-            // State refuses a negative number.
+            // State rejects a negative number.
             1 => self.perform("deploy bad replicas=-1".to_owned()),
             _ => self.perform("try remove bad.yaml".to_owned()),
         }
@@ -333,7 +337,7 @@ impl RandomRun {
         let deadline = if self.is_stateful { " | Deploy-Deadline: 15s" } else { "" };
         self.perform(format!("commit {name} change{approval}{deadline}"));
         if self.draw(4) == 0 {
-            // Somebody writes with kubectl before the leader has seen the push.
+            // A user writes with kubectl before the leader has seen the push.
             self.perform(format!("config notes level={}", self.commits));
             self.perform(format!("write w{}", self.commits));
         }
@@ -378,7 +382,7 @@ impl RandomRun {
 
     // --- faults ---
 
-    /// Begins a fault, and notes the command that ends it.
+    /// Starts a fault, and schedules the command that ends it.
     fn fault(&mut self, pause: Duration) {
         self.faults += 1;
         let (node, server) = (self.draw(self.nodes), 1 + self.draw(self.servers));

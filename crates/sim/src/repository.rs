@@ -1,4 +1,4 @@
-//! A simulated Git remote: commits, the desired branch, the status branch, notes.
+//! A simulated Git remote: commits, the tracked branch, the status branch, notes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,19 +17,19 @@ use super::defect::Defect;
 /// The files of one commit.
 pub(super) type Tree = BTreeMap<String, Arc<[u8]>>;
 
-/// Whether a path is in a folder; every path is in the folder without a name.
+/// Whether a path is in a directory; the empty directory name matches every path.
 fn is_below(path: &str, folder: &str) -> bool {
     let inside = path.strip_prefix(folder).filter(|_| !folder.is_empty());
     folder.is_empty() || inside.is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// The files in a folder.
+/// The files in a directory.
 fn below(tree: &Tree, folder: &str) -> Tree {
     let inside = tree.iter().filter(|(path, _)| is_below(path, folder));
     inside.map(|(path, bytes)| (path.clone(), bytes.clone())).collect()
 }
 
-/// The manifests in a folder of a commit.
+/// The manifests in a directory of a commit.
 pub(super) fn manifests(tree: &Tree, folder: &str) -> Tree {
     let rules = tree.get(render::IGNORE_FILE).map(|bytes| &bytes[..]).unwrap_or_default();
     let ignore = render::Ignore::parse(rules);
@@ -50,7 +50,7 @@ pub(super) fn changed(mut tree: Tree, before: &Tree, after: &Tree) -> Tree {
     tree
 }
 
-/// One commit of the desired branch.
+/// One commit of the tracked branch.
 #[derive(Clone, Debug)]
 pub(super) struct StoredCommit {
     pub(super) tree: Tree,
@@ -66,10 +66,10 @@ pub(super) struct StatusEntry {
     pub(super) message: String,
 }
 
-/// The error when the remote does not answer.
+/// The error for an unreachable remote.
 pub(super) const UNREACHABLE: &str = "could not connect to git.example.org";
 
-/// The error for changes to a status branch that is gone.
+/// The error for changes to a status branch that no longer exists.
 pub(super) const LOST: &str = "mainstay/status has lost commits";
 
 /// The error for a push to a protected branch.
@@ -82,37 +82,37 @@ pub(super) enum Delivery {
     Done,
     /// The branch has other new commits.
     Moved,
-    /// The push arrived, and its answer did not.
+    /// The push arrived, but its response was lost.
     Unconfirmed,
 }
 
 /// The remote.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Repository {
-    /// Whether the remote does not answer.
+    /// Whether the remote is unreachable.
     pub(super) is_down: bool,
-    /// Whether pushes arrive, and no answer comes back.
+    /// Whether pushes arrive, but their responses are lost.
     pub(super) is_mute: bool,
     /// The time that a fetch or a push takes.
     pub(super) delay: Duration,
-    /// Whether the desired branch refuses the pushes of mainstay.
+    /// Whether the tracked branch rejects mainstay's pushes.
     pub(super) is_protected: bool,
     /// The proposed reverts, by branch.
     pub(super) proposed: BTreeMap<String, CommitId>,
     commits: BTreeMap<CommitId, StoredCommit>,
-    /// The tip of the desired branch.
+    /// The tip of the tracked branch.
     pub(super) tip: Option<CommitId>,
     /// The commits of the status branch, the oldest first.
     pub(super) status: Vec<StatusEntry>,
     /// The files at the tip of the status branch.
     pub(super) status_tree: BTreeMap<String, Vec<u8>>,
-    /// The notes on desired commits.
+    /// The notes on commits of the tracked branch.
     pub(super) notes: BTreeMap<CommitId, String>,
     /// The number of status branches that the remote has lost.
     losses: u32,
-    /// The pushes that must happen once, until the history has them.
+    /// The pushes that must happen only once, kept until the history records them.
     pub(super) effects: Vec<String>,
-    /// A fault that a test has planted.
+    /// A defect injected by a test.
     planted: Option<Defect>,
 }
 
@@ -131,22 +131,22 @@ impl History for Repository {
 }
 
 impl Repository {
-    /// A remote without commits, with the fault that a test plants in it.
+    /// A remote without commits, with the defect that a test injects.
     pub(super) fn new(planted: Option<Defect>) -> Self {
         Self { planted, ..Self::default() }
     }
 
-    /// Whether the remote answers.
+    /// Whether the remote responds.
     pub(super) fn answers(&self) -> bool {
         !self.is_down && !self.is_mute
     }
 
-    /// Ends every fault of the remote but the loss of branches.
+    /// Clears every fault of the remote except lost branches.
     pub(super) fn recover(&mut self) {
         (self.is_down, self.is_mute, self.delay) = (false, false, Duration::ZERO);
     }
 
-    /// The result of a push, if the answer arrives.
+    /// The result of a push, if the response arrives.
     pub(super) fn answer<T>(&self, result: T) -> Result<T, &'static str> {
         if self.is_mute { Err(UNREACHABLE) } else { Ok(result) }
     }

@@ -21,11 +21,11 @@ use super::{
     defect::Defect,
     mirror::Mirror,
     repository::{Delivery, PROTECTED, Tree, UNREACHABLE},
-    source::{LookError, Reading, not_recorded},
+    source::{PollError, Reading, not_recorded},
     world::World,
 };
 
-/// All problems for which a candidate would be refused.
+/// All problems for which a candidate would be rejected.
 pub(super) fn problems_of(view: &View, candidate: &Candidate) -> Vec<Problem> {
     if candidate.problems.is_empty() {
         intake::trial(view, candidate)
@@ -35,7 +35,7 @@ pub(super) fn problems_of(view: &View, candidate: &Candidate) -> Vec<Problem> {
 }
 
 impl World {
-    /// Stores a commit that mainstay makes, with a name for the story.
+    /// Stores a commit that mainstay creates, with a name for the story.
     pub(super) fn own_commit(
         &mut self,
         name: &str,
@@ -56,7 +56,7 @@ impl World {
     }
 
     /// Rolls back a commit whose rollout failed.
-    pub(super) fn roll_back(&mut self, view: &View, bad: &CommitName) -> Result<(), LookError> {
+    pub(super) fn roll_back(&mut self, view: &View, bad: &CommitName) -> Result<(), PollError> {
         let source = bad.source.as_str();
         let built = rollback::automatic(&mut Mirror { world: self, view, source }, view, bad);
         let obstacle = match built {
@@ -75,12 +75,13 @@ impl World {
         view: &View,
         bad: &CommitName,
         mut rollback: Rollback,
-    ) -> Result<Option<String>, LookError> {
+    ) -> Result<Option<String>, PollError> {
         self.plant_in(view, bad, &mut rollback);
         let name = format!("revert-of-{}", self.story.names.of(bad.id.as_str()));
         let commit = self.commit_rollback(&name, &rollback);
         let candidate = self.take(&bad.source, &commit, view, &Reading::New);
-        let mut candidate = candidate.ok_or_else(|| not_recorded("the rollback is gone"))?;
+        let mut candidate =
+            candidate.ok_or_else(|| not_recorded("the rollback commit no longer exists"))?;
         let is_checked = self.planted != Some(Defect::UncheckedRollback);
         if let Some(problem) = problems_of(view, &candidate).first().filter(|_| is_checked) {
             return Ok(Some(format!("its revert would be rejected: {problem}")));
@@ -96,7 +97,7 @@ impl World {
         Ok(None)
     }
 
-    /// Changes a rollback as a planted fault asks.
+    /// Alters a rollback according to an injected defect.
     fn plant_in(&mut self, view: &View, bad: &CommitName, rollback: &mut Rollback) {
         let failure = view.commit(bad).and_then(|commit| commit.status.failure.as_ref());
         match self.planted {
@@ -112,14 +113,14 @@ impl World {
         }
     }
 
-    /// Makes the newest of some unpushed commits the head. Its id stands for its pack.
+    /// Makes the newest of some unpushed commits the head. Its ID stands in for its pack.
     pub(super) fn admit_unpushed(
         &mut self,
         view: &View,
         mut candidate: Candidate,
         commits: UnpushedCommits,
         mut first: Vec<Command>,
-    ) -> Result<Option<Verdict>, LookError> {
+    ) -> Result<Option<Verdict>, PollError> {
         let pack = unpushed::store_pack(&candidate.name(), candidate.commit.as_str().as_bytes());
         first.extend(pack.map_err(not_recorded)?);
         candidate.unpushed = Some(commits);
@@ -127,8 +128,8 @@ impl World {
     }
 
     /// Records the unpushed commits that `tip` contains.
-    pub(super) fn confirm_pushed(&mut self, source: &str, tip: &CommitId) -> Result<(), LookError> {
-        let view = &self.view().ok_or_else(|| not_recorded("another server leads"))?;
+    pub(super) fn confirm_pushed(&mut self, source: &str, tip: &CommitId) -> Result<(), PollError> {
+        let view = &self.view().ok_or_else(|| not_recorded("leadership lost"))?;
         let newest =
             unpushed::newest_in(&mut Mirror { world: self, view, source }, view, source, tip);
         match newest.map_err(not_recorded)? {
@@ -139,14 +140,14 @@ impl World {
         }
     }
 
-    /// Rebases the unpushed commits on a new tip and runs the result, if it is valid. Otherwise
-    /// returns the commands that come first if the tip is admitted alone.
+    /// Rebases the unpushed commits on a new tip and applies the result, if it is valid. Otherwise
+    /// returns the commands to run first if the tip is accepted alone.
     pub(super) fn rebase(
         &mut self,
         source: &str,
         tip: &CommitId,
-    ) -> Result<Option<Vec<Command>>, LookError> {
-        let view = &self.view().ok_or_else(|| not_recorded("another server leads"))?;
+    ) -> Result<Option<Vec<Command>>, PollError> {
+        let view = &self.view().ok_or_else(|| not_recorded("leadership lost"))?;
         let tip_alone = Some(unpushed::all_dropped(view, source, tip));
         if unpushed::of(view, source).is_none_or(|pending| pending.base == tip.as_str()) {
             return Ok(tip_alone);
@@ -165,8 +166,8 @@ impl World {
 
     /// Pushes the unpushed commits of a source or of one of its units, and records the outcome.
     pub(super) fn push_pending(&mut self, name: &str, push: &PendingPush) -> Result<(), String> {
-        let view = self.view().ok_or("another server leads")?;
-        // The push was under way while the commits were rebased or dropped.
+        let view = self.view().ok_or("leadership lost")?;
+        // The push was in flight while the commits were rebased or dropped.
         let is_current = unpushed::next_push(&view, name).is_some_and(|now| now.base == push.base);
         let head = view.head_of(name).map(|head| head.commit.as_str().as_bytes().to_vec());
         if is_current && unpushed::pack(&view, name) != head {
@@ -176,14 +177,14 @@ impl World {
         let delivery = self.repository.deliver(&push.base, &push.commit);
         if self.repository.tip != before {
             self.story.tell(self.now, "push", push.commit.short());
-            self.look_in(Duration::from_millis(100));
+            self.schedule_poll(Duration::from_millis(100));
             self.crash_between()?;
         }
         let commands = match delivery {
             Ok(Delivery::Done) => unpushed::pushed(&view, name, &push.commit),
             Ok(Delivery::Moved) => {
-                self.look_for(name).map_err(|(_, why)| why)?;
-                let view = self.view().ok_or("another server leads")?;
+                self.poll_source(name).map_err(|(_, why)| why)?;
+                let view = self.view().ok_or("leadership lost")?;
                 unpushed::postponed(&view, name, push, unpushed::BRANCH_NOT_RUNNING)
             }
             Err(PROTECTED) => {
@@ -203,7 +204,7 @@ impl World {
         if commands.is_empty() { Ok(()) } else { self.record(commands) }
     }
 
-    /// Pushes a second revert of the same failure, as a planted fault.
+    /// Pushes a second revert of the same failure, as an injected defect.
     fn revert_again(&mut self, view: &View, source: &str, push: &PendingPush) {
         if push.proposal.is_some() && self.repository.tip.as_ref() == Some(&push.commit) {
             let mut mirror = Mirror { world: self, view, source };
@@ -212,14 +213,14 @@ impl World {
     }
 
     /// Considers the tip of the branch for a source or unit whose push found it moved.
-    fn look_for(&mut self, name: &str) -> Result<(), LookError> {
-        let view = self.view().ok_or_else(|| not_recorded("another server leads"))?;
+    fn poll_source(&mut self, name: &str) -> Result<(), PollError> {
+        let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
         let Some(tip) = self.repository.tip.clone() else { return Ok(()) };
         let parent = view.get::<kinds::GitSource>("", name).and_then(kinds::GitSource::parent);
         let source = parent.unwrap_or(name);
-        self.look_in(Duration::ZERO);
+        self.schedule_poll(Duration::ZERO);
         self.consider(source, &self.spec_of(&view, source), &tip)?;
-        let view = self.view().ok_or_else(|| not_recorded("another server leads"))?;
+        let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
         let status = |name| view.get::<kinds::GitSource>("", name).map(|source| &source.status);
         let is_seen =
             status(source).and_then(|s| s.admitted_commit.as_deref()) == Some(tip.as_str());

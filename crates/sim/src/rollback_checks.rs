@@ -11,14 +11,14 @@ use state::{Change, View};
 use super::{claim_data::Fate, world::World};
 
 impl World {
-    /// Checks that a claim is only deleted when a person has approved it. The approval of a push
-    /// covers what its Namespaces and owners take along later.
+    /// Checks that a PVC is deleted only with a user's approval. The approval of a push covers
+    /// later cascading deletions through its Namespaces and owners.
     pub(super) fn examine_claims(&mut self, before: &View, after: &View, changes: &[&Change]) {
         for (source, head) in after.heads() {
             if before.head_of(source).is_some_and(|old| old.commit == head.commit) {
                 continue;
             }
-            // A rebased commit runs with the trailers of the person's commit below it.
+            // A rebased commit is applied with the trailers of the user's commit below it.
             let unpushed =
                 after.commit_of(source, &head.commit).and_then(|c| c.status.unpushed.as_ref());
             let base = unpushed.and_then(|unpushed| CommitId::parse(&unpushed.base));
@@ -45,17 +45,17 @@ impl World {
                 old.owners().iter().any(|owner| owner.kind == <Pod as k8s_openapi::Resource>::KIND);
             let is_deleted = change.new.as_ref().is_none_or(Object::is_terminating);
             if is_deleted && !is_ephemeral && !self.approved_claims.contains(old.uid()) {
-                self.fail(format!("{} was deleted without a person's approval", change.key));
+                self.fail(format!("{} was deleted without a user's approval", change.key));
             }
         }
     }
 
     /// Checks that every row that a pod has written is still on its node or in the trash.
-    /// `examine_claims` has checked that a person approved each deletion.
+    /// `examine_claims` has checked that a user approved each deletion.
     pub(super) fn examine_claim_data(&mut self) {
         let data = self.view().map(|view| self.claim_data(&view)).unwrap_or_default();
         if let Some(lost) = data.iter().find(|data| data.fate == Fate::Lost) {
-            self.fail(format!("the data of {} on {} are lost", lost.claim, lost.node));
+            self.fail(format!("the data of {} on {} was lost", lost.claim, lost.node));
         }
     }
 
@@ -89,7 +89,7 @@ impl World {
             differences(Some(&rollback.parent), &rollback.files).difference(&at_fault).next()
         {
             wrong = Some(format!(
-                "the rollback of {bad} changes {path}, which no commit at fault changed"
+                "the rollback of {bad} changes {path}, which none of the failing commits changed"
             ));
         }
         if let Some(text) = wrong {

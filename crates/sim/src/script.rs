@@ -13,23 +13,24 @@ const LINE: &str = "----";
 pub(super) struct Stop {
     /// The number of the line, from 1.
     pub(super) line: usize,
-    /// The broken guarantee, or the command that cannot be carried out.
+    /// The invariant violation, or the command that cannot be run.
     pub(super) what: String,
-    /// Whether a guarantee is broken.
+    /// Whether an invariant was violated.
     pub(super) is_failure: bool,
     /// The script with the output of its commands up to here.
     pub(super) text: String,
 }
 
-/// Runs a script and returns it with the present output of its commands.
+/// Runs a script and returns it with the current output of its commands.
 ///
-/// Returns an error with the line of a command that cannot be parsed, or with the broken guarantee.
+/// Returns an error with the line of a command that cannot be parsed, or with the invariant
+/// violation.
 pub fn run(text: &str) -> Result<String, String> {
     let stopped = |stop: Stop| format!("line {}: {}\n{}", stop.line, stop.what, stop.text);
     play(text, None).map_err(stopped)
 }
 
-/// Runs a script in a world with the fault that a test plants in it.
+/// Runs a script in a world with the defect that a test injects.
 pub(super) fn play(text: &str, planted: Option<Defect>) -> Result<String, Stop> {
     let mut stage = Stage::new(World::new(1, planted));
     let mut out = String::new();
@@ -49,7 +50,7 @@ pub(super) fn play(text: &str, planted: Option<Defect>) -> Result<String, Stop> 
         if let Some((before, end)) = line.split_once("<<") {
             command = before;
             let Some(below) = body_until(&mut lines, end.trim()) else {
-                let what = format!("no {end} follows");
+                let what = format!("missing terminator {end}");
                 return Err(Stop { line: number + 1, what, is_failure: false, text: out });
             };
             out += &format!("{below}{}\n", end.trim());

@@ -11,7 +11,7 @@ use super::{clients::Client, event::SimEvent, log::Disk, world::World};
 const ELECTION: Duration = Duration::from_secs(1);
 
 impl World {
-    /// Adds servers; the first ones elect a leader at once.
+    /// Adds servers; the first ones elect a leader immediately.
     pub(super) fn add_servers(&mut self, count: usize) {
         self.log.add_servers(count);
         if self.log.leader.is_none() {
@@ -24,7 +24,7 @@ impl World {
         self.log.servers[server].disk = disk;
     }
 
-    /// Makes room on a server's disk.
+    /// Frees space on a server's disk.
     pub(super) fn free_disk(&mut self, server: usize) {
         self.log.servers[server].disk = Disk::Well;
         if self.leading.is_none() {
@@ -33,14 +33,14 @@ impl World {
         self.go_on();
     }
 
-    /// Does what the log refused for want of space.
+    /// Retries the work that the log rejected for lack of space.
     fn go_on(&mut self) {
         self.set_up();
         self.changed();
     }
 
-    /// Stops each server whose disk fails as it writes the next entry; a leader without space hands
-    /// its lead over.
+    /// Stops each server whose disk fails as it writes the next entry; a leader with a full disk
+    /// transfers leadership.
     pub(super) fn use_disks(&mut self) {
         for server in 0..self.log.servers.len() {
             let this = &self.log.servers[server];
@@ -77,8 +77,7 @@ impl World {
         self.clients.iter_mut().for_each(Client::forget);
     }
 
-    /// Loses every server with its disk, too. The new ones go on from the last backup when they
-    /// start.
+    /// Also loses every server with its disk. The new ones start from the last backup.
     pub(super) fn restore_backup(&mut self) -> Result<(), String> {
         self.lose_cluster();
         let saved = self.backup.as_deref().ok_or("there is no backup")?;
@@ -91,7 +90,7 @@ impl World {
             self.now,
             self.config.timing.node_return_seconds,
         );
-        self.log.begin_from(&state.to_snapshot());
+        self.log.init_from(&state.to_snapshot());
         refused.is_empty().then_some(()).ok_or_else(|| format!("{refused:?}"))
     }
 

@@ -1,4 +1,4 @@
-//! Decides when a world is at rest, and examines it then.
+//! Determines when a world has settled, and then checks it.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,16 +11,16 @@ use state::{MAIN_SOURCE, View};
 
 use super::world::World;
 
-/// The time without a change after which a world counts as at rest: longer than any step of a pod
-/// takes.
+/// The time without a change after which a world is considered settled: longer than any step of a
+/// pod takes.
 const QUIET: Duration = Duration::from_secs(3);
 
-/// The result of waiting for a world to come to rest.
+/// The result of waiting for a world to settle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Rest {
     /// Nothing is left to do.
     Reached,
-    /// The work that was left when the time was over.
+    /// The work that remained at the timeout.
     Missed(String),
 }
 
@@ -38,17 +38,17 @@ impl World {
         }
     }
 
-    /// The work that is still to do; `None` at rest.
+    /// The remaining work; `None` once settled.
     pub(super) fn unrest(&self) -> Option<String> {
         if self.now < self.changed_at + QUIET {
             return Some("State changed a moment ago".to_owned());
         }
-        let Some(view) = self.view() else { return Some("nobody leads".to_owned()) };
+        let Some(view) = self.view() else { return Some("no leader".to_owned()) };
         if let Some(late) = (0..self.log.servers.len()).find(|s| self.log.is_behind(*s)) {
             return Some(format!("server {} lags", late + 1));
         }
         if self.leading.as_ref().and_then(|l| l.drive_at).is_some_and(|at| at <= self.now) {
-            return Some("a round of the controllers is due".to_owned());
+            return Some("a controller round is due".to_owned());
         }
         let sources: Vec<&str> =
             view.list::<GitSource>(None).map(|(o, _)| &*o.key().name).collect();
@@ -59,7 +59,7 @@ impl World {
         if self.repository.answers() {
             let is_new = |source: &str, tip: &CommitId| {
                 let live = view.get::<GitSource>("", source);
-                // A unit judges only the commits that concern it.
+                // A unit evaluates only the commits that affect it.
                 let is_unit = live.is_some_and(|live| live.parent().is_some());
                 !is_unit
                     && is_news(&view, source, tip, self.clocks().now)
@@ -68,7 +68,7 @@ impl World {
             if let Some(tip) = &self.repository.tip
                 && sources().any(|source| is_new(source, tip))
             {
-                return Some(format!("commit {} was not looked at", tip.short()));
+                return Some(format!("commit {} has not been evaluated", tip.short()));
             }
             let is_pushable = |source: &str| {
                 let why = unpushed::of(&view, source).map(|unpushed| unpushed.why.as_str());
@@ -79,7 +79,7 @@ impl World {
                 return Some("a commit is not pushed".to_owned());
             }
             if !self.has_exported() {
-                return Some("the status branch does not show everything".to_owned());
+                return Some("the status branch is not up to date".to_owned());
             }
         }
         let head = |source| view.commit_of(source, &view.head_of(source)?.commit);
@@ -98,7 +98,7 @@ impl World {
         None
     }
 
-    /// Checks the guarantees for a world that is at rest and has no faults.
+    /// Checks the invariants of a settled world without faults.
     pub(super) fn examine_rest(&mut self) {
         self.log.examine_all();
         self.examine_log();
@@ -108,7 +108,7 @@ impl World {
         self.examine_status(&view);
         self.examine_reverts();
         self.examine_notes(&view);
-        self.examine_notices(&view);
+        self.check_notifications(&view);
         self.examine_history();
     }
 
@@ -130,12 +130,12 @@ impl World {
     /// Checks that no commit is reverted twice.
     fn examine_reverts(&mut self) {
         if let Some(twice) = self.repository.reverted_twice() {
-            self.fail(format!("{twice} was taken back twice"));
+            self.fail(format!("{twice} was reverted twice"));
         }
     }
 
-    /// Checks that a full pass over all objects plans no command: then a world at rest stays at
-    /// rest, and planning by changes has the same result as planning for all objects.
+    /// Checks that a full pass over all objects plans no command: then a settled world stays
+    /// settled, and incremental planning has the same result as full planning.
     fn examine_plans(&mut self, view: &View) {
         let (Some(leading), clocks) = (&self.leading, self.clocks()) else { return };
         let planned = leading.driver.with_full_resync().next(
@@ -146,7 +146,7 @@ impl World {
         );
         if let Some(planned) = planned.into_iter().next() {
             let (who, key, what) = (planned.controller, planned.key, planned.commands);
-            self.fail(format!("at rest, and {who} still wants to change {key}: {what:?}"));
+            self.fail(format!("settled, but {who} still wants to change {key}: {what:?}"));
         }
     }
 
@@ -162,7 +162,7 @@ impl World {
             for (uid, _) in node.machine.uids() {
                 if !wanted.contains_key(uid) {
                     let left = node.machine.uids().collect::<Vec<_>>();
-                    wrong = Some(format!("{name} has something of {uid}, nobody's: {left:?}"));
+                    wrong = Some(format!("{name} has orphaned resources of pod {uid}: {left:?}"));
                 }
             }
             let ready: Vec<(&str, &Key)> = view
@@ -172,7 +172,7 @@ impl World {
                 .collect();
             for (uid, key) in ready {
                 if !node.machine.uids().any(|(u, runs)| u == uid && runs) {
-                    wrong = Some(format!("{key} is ready on {name} and does not run there"));
+                    wrong = Some(format!("{key} is ready on {name}, but is not running there"));
                 }
             }
         }
@@ -181,7 +181,7 @@ impl World {
         }
     }
 
-    /// Checks that the status branch equals one that is written from State at once.
+    /// Checks that the status branch equals one that is written from State in a single pass.
     fn examine_status(&mut self, view: &View) {
         if !self.repository.answers() || view.head().is_none() {
             return;
@@ -197,7 +197,7 @@ impl World {
                 bytes.map_or("nothing".into(), |b| String::from_utf8_lossy(b).into_owned())
             };
             let (is, should) = (show(there.get(&path)), show(wanted.get(&path)));
-            self.fail(format!("status branch: {path} is\n{is}\nand should be\n{should}"));
+            self.fail(format!("status branch: {path} is\n{is}\nbut should be\n{should}"));
         }
     }
 }

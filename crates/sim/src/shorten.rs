@@ -1,15 +1,15 @@
-//! Makes the script of a failure as short as it gets.
+//! Minimizes a failing script.
 
 use super::{defect::Defect, script::play};
 
-/// Most runs of a script for one failure.
+/// Maximum number of script runs for one failure.
 const RUNS_MAX: usize = 400;
 
 /// The number of words by which failures are told apart.
 const WORDS_MAX: usize = 12;
 
-/// Leaves out lines of a script as long as it still fails as `what` says: first many at once, then
-/// fewer, at last each by itself. Ends earlier when `may_go_on` says so.
+/// Removes lines from a script as long as it still fails with `what`: first in large chunks, then
+/// in smaller ones, and finally one by one. Stops early when `may_go_on` returns false.
 pub(super) fn shorten(
     script: &str,
     what: &str,
@@ -26,8 +26,8 @@ pub(super) fn shorten(
     shortest(script.lines().collect(), fails, may_go_on).join("\n") + "\n"
 }
 
-/// Whether two failures begin with the same words, but for those with numbers. A script that lacks
-/// much fails in other ways: without nodes, nothing becomes healthy.
+/// Whether two failures start with the same words, ignoring those with numbers. A heavily reduced
+/// script fails in other ways: without nodes, nothing becomes healthy.
 fn is_alike(one: &str, other: &str) -> bool {
     let words = |text| str::split(text, ' ').filter(|word| !word.contains(char::is_numeric));
     words(one).take(WORDS_MAX).eq(words(other).take(WORDS_MAX))

@@ -1,4 +1,4 @@
-//! The leader's work for the sources that the cluster follows, as [`leader`] says.
+//! The leader's work for the sources that the cluster tracks, as directed by [`leader`].
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -19,36 +19,36 @@ use super::{
 /// The time between two fetches without a hook (as in `gitops`).
 const POLL: Duration = Duration::from_secs(30);
 
-/// The reason why a look gave nothing, in a word and in a sentence.
-pub(super) type LookError = (&'static str, String);
+/// Why a poll failed: a reason and a message.
+pub(super) type PollError = (&'static str, String);
 
 /// The purpose for which a commit is read.
 #[derive(Clone, Debug)]
 pub(super) enum Reading {
-    /// To admit it.
+    /// To apply it.
     New,
-    /// To restore objects of the running commit.
+    /// To restore objects of the applied commit.
     Again,
-    /// To admit it after a rebase on this tip, whose trailers count.
+    /// To apply it after a rebase on this tip, whose trailers apply.
     Rebased(CommitId),
 }
 
 /// An error of the log, or of an object that cannot be written.
-pub(super) fn not_recorded(why: impl ToString) -> LookError {
+pub(super) fn not_recorded(why: impl ToString) -> PollError {
     ("NotRecorded", why.to_string())
 }
 
 impl World {
-    /// The leader hears after a while that the remote may have something new.
-    pub(super) fn look_in(&mut self, after: Duration) {
+    /// Notifies the leader, after a delay, that the remote may have changed.
+    pub(super) fn schedule_poll(&mut self, after: Duration) {
         let at = self.now + after;
         let Some(leading) = &mut self.leading else { return };
         leading.hint_at = Some(leading.hint_at.map_or(at, |before| before.min(at)));
-        self.look_in_time(Duration::ZERO);
+        self.schedule_source_work(Duration::ZERO);
     }
 
     /// Schedules the next work for the sources, not before `after`.
-    pub(super) fn look_in_time(&mut self, after: Duration) {
+    pub(super) fn schedule_source_work(&mut self, after: Duration) {
         let (now, clock) = (self.now, self.clocks().now);
         let Some((leading, view)) = self.leads() else { return };
         leading.follow_sources(&view);
@@ -93,13 +93,13 @@ impl World {
                 SourceWork::Keep(unit, RepairWork::Restore(lost)) => {
                     self.restore(&unit, &view, &lost);
                 }
-                SourceWork::Look => self.look_after_fetch(&source, &view),
+                SourceWork::Look => self.poll_after_fetch(&source, &view),
             }
             if self.failure.is_some() {
                 return;
             }
         }
-        self.look_in_time(Duration::ZERO);
+        self.schedule_source_work(Duration::ZERO);
     }
 
     /// The spec of a source; the main source has this world's policies.
@@ -108,8 +108,8 @@ impl World {
         live.map_or_else(|| self.source(), |live| live.spec.clone())
     }
 
-    /// Waits until the fetch from a slow remote is over, and then looks.
-    fn look_after_fetch(&mut self, source: &str, view: &View) {
+    /// Waits for the fetch from a slow remote to finish, and then checks the tip.
+    fn poll_after_fetch(&mut self, source: &str, view: &View) {
         let (at, is_slow) = (self.now + self.repository.delay, !self.repository.delay.is_zero());
         if let Some(followed) = self.followed(source)
             && followed.fetched_at.take().is_none()
@@ -128,7 +128,7 @@ impl World {
         let tip = self.repository.tip.clone();
         let result = match tip {
             _ if !self.repository.answers() => Err(("Unreachable", UNREACHABLE.to_owned())),
-            None => Err(("ReferenceMissing", "the branch main is not there".to_owned())),
+            None => Err(("ReferenceMissing", "branch main does not exist".to_owned())),
             Some(tip) => self.consider(source, &spec, &tip).map(|()| tip),
         };
         let Some(view) = self.view() else { return };
@@ -136,20 +136,20 @@ impl World {
             Ok(tip) => (Some(tip), Ok(())),
             Err((reason, message)) => (None, Err((*reason, message.clone()))),
         };
-        match intake::update_source_status(&view, (source, &spec), tip, look, now) {
+        match intake::update_source_status(&view, source, &spec, tip, look, now) {
             Ok(Some(command)) => drop(self.propose(vec![command])),
             Ok(None) => {}
-            Err(error) => self.fail(format!("the source cannot be told: {error}")),
+            Err(error) => self.fail(format!("cannot update the source status: {error}")),
         }
         let Some(source) = self.followed(source) else { return };
         source.follower.fetched(result.is_ok(), now, |failures| poll_after(POLL, failures, 0.0));
     }
 
-    /// Restores objects that the running commit has and the cluster has lost.
+    /// Restores objects that the applied commit has and the cluster has lost.
     fn restore(&mut self, source: &str, view: &View, lost: &BTreeSet<Key>) {
         let Some(head) = view.head_of(source).map(|head| head.commit.clone()) else { return };
         let Some(candidate) = self.take(source, &head, view, &Reading::Again) else {
-            return self.fail(format!("the running commit {head} is gone"));
+            return self.fail(format!("the applied commit {head} no longer exists"));
         };
         match drift::put_back(&candidate.wanted, lost) {
             Ok(commands) => self.propose_all(commands),
@@ -160,7 +160,7 @@ impl World {
         self.propose_all(drift::note(&view, &back).into_iter().collect());
     }
 
-    /// Proposes one entry after the other, until this server no longer leads.
+    /// Proposes one entry after another, until this server loses leadership.
     fn propose_all(&mut self, commands: Vec<Command>) {
         let mut commands = commands.into_iter();
         while commands.next().is_some_and(|command| self.propose(vec![command]).is_ok()) {}
@@ -171,9 +171,9 @@ impl World {
         source: &str,
         spec: &GitSourceSpec,
         tip: &CommitId,
-    ) -> Result<(), LookError> {
+    ) -> Result<(), PollError> {
         self.confirm_pushed(source, tip)?;
-        let view = self.view().ok_or_else(|| not_recorded("another server leads"))?;
+        let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
         if leader::tip(&view, source, spec, tip, self.clocks().now) != Tip::New {
             return Ok(());
         }
@@ -184,9 +184,9 @@ impl World {
     }
 
     /// Makes a tip the head of a source, with the unpushed commits on top, or records why not.
-    pub(super) fn admit_tip(&mut self, source: &str, tip: &CommitId) -> Result<(), LookError> {
+    pub(super) fn admit_tip(&mut self, source: &str, tip: &CommitId) -> Result<(), PollError> {
         let Some(mut first) = self.rebase(source, tip)? else { return Ok(()) };
-        let view = self.view().ok_or_else(|| not_recorded("another server leads"))?;
+        let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
         let now = self.clocks().now;
         let Some(mut candidate) = self.take(source, tip, &view, &Reading::New) else {
             return Err(("ReferenceMissing", format!("there is no commit {tip}")));
@@ -200,25 +200,26 @@ impl World {
         self.settle_candidate(&view, candidate, first).map(drop)
     }
 
-    /// Brings a rendered commit into State, or the reason why it is refused.
+    /// Stores a rendered commit in State, or the reason why it is rejected.
     pub(super) fn settle_candidate(
         &mut self,
         view: &View,
         candidate: Candidate,
         first: Vec<Command>,
-    ) -> Result<Option<Verdict>, LookError> {
+    ) -> Result<Option<Verdict>, PollError> {
         let mut commit_sync = CommitSync::new(view, candidate, first);
         while let Some(work) = commit_sync.next(self.clocks().now).map_err(not_recorded)? {
-            // No webhook is there to be asked.
+            // There is no webhook to call.
             let CommitSyncWork::Propose(commands) = work else { continue };
             let outcomes = self.propose(commands);
-            let outcomes = outcomes.map_err(|_| not_recorded("another server leads"))?;
+            let outcomes = outcomes.map_err(|_| not_recorded("leadership lost"))?;
             commit_sync.ended(outcomes, |problems| problems).map_err(not_recorded)?;
         }
         Ok(commit_sync.verdict())
     }
 
-    /// The addresses and nodes that the status branch has, for a cluster that runs no commit yet.
+    /// The addresses and nodes on the status branch, for a cluster that has not applied a commit
+    /// yet.
     fn recalled(&self, view: &View, candidate: &mut Candidate) -> PreviousCluster {
         let mut before = PreviousCluster::default();
         let Some(config) = view.config().filter(|_| view.head().is_none()) else { return before };

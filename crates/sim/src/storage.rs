@@ -1,7 +1,7 @@
-//! The folders of claims on a machine with their contents, and its trash.
+//! The PVC directories on a machine with their contents, and its trash.
 //!
-//! Every container that starts writes one row into each folder of its pod. The simulation remembers
-//! all rows, so it knows when a folder has lost one.
+//! Every container that starts writes one row to each directory of its pod. The simulation
+//! remembers all rows, so it can detect when a directory has lost one.
 
 use std::collections::BTreeMap;
 
@@ -10,27 +10,27 @@ use agent_core::{
     runtime::Error,
     storage::{trash, trash::Retention, volumes::Source},
 };
-use model::{Objects, Timestamp, TrashedFolder, VolumeFolder};
+use model::{Objects, Timestamp, TrashedDir, VolumeDir};
 
-/// The rows of a folder: for each, the name of the pod that wrote it.
+/// The rows of a directory: for each, the name of the pod that wrote it.
 pub(super) type Rows = Vec<String>;
 
-/// The disk with the data of claims. Nothing expires: no run lasts as long as the trash.
+/// The disk with PVC data. Nothing expires: no run lasts as long as the trash retention.
 #[derive(Debug, Default)]
 pub(super) struct Storage {
-    pub(super) folders: BTreeMap<VolumeFolder, Rows>,
-    pub(super) trash: BTreeMap<TrashedFolder, Rows>,
-    /// All rows that were ever written on this machine, but to volumes of single pods that are
-    /// gone. This is not on the disk.
-    pub(super) written: BTreeMap<VolumeFolder, Rows>,
+    pub(super) folders: BTreeMap<VolumeDir, Rows>,
+    pub(super) trash: BTreeMap<TrashedDir, Rows>,
+    /// All rows ever written on this machine, except those in per-pod volumes that no longer exist.
+    /// This is not on the disk.
+    pub(super) written: BTreeMap<VolumeDir, Rows>,
 }
 
 impl Storage {
-    fn held(&self) -> Vec<VolumeFolder> {
+    fn held(&self) -> Vec<VolumeDir> {
         self.folders.keys().cloned().collect()
     }
 
-    fn trashed(&self) -> Vec<TrashedFolder> {
+    fn trashed(&self) -> Vec<TrashedDir> {
         self.trash.keys().cloned().collect()
     }
 
@@ -39,9 +39,9 @@ impl Storage {
         trash::report(&self.held(), &self.trashed())
     }
 
-    /// Creates the folders of a pod, unless they have had data before.
+    /// Creates the directories of a pod, unless they have had data before.
     pub(super) fn prepare(&mut self, want: &Assignment) -> Result<(), Error> {
-        for (folder, must_exist) in folders_of(want) {
+        for (folder, must_exist) in directories_of(want) {
             let had_data = must_exist || self.trash.keys().any(|one| one.folder == *folder);
             if had_data && !self.folders.contains_key(folder) {
                 return Err(missing(folder));
@@ -51,15 +51,15 @@ impl Storage {
         Ok(())
     }
 
-    /// Checks that the folders of a pod can be mounted into a new container.
+    /// Checks that the directories of a pod can be mounted into a new container.
     pub(super) fn mount(&self, want: &Assignment) -> Result<(), Error> {
-        let absent = folders_of(want).find(|(folder, _)| !self.folders.contains_key(folder));
+        let absent = directories_of(want).find(|(folder, _)| !self.folders.contains_key(folder));
         absent.map_or(Ok(()), |(folder, _)| Err(missing(folder)))
     }
 
-    /// Writes a row into each folder of a pod.
+    /// Writes a row to each directory of a pod.
     pub(super) fn write(&mut self, want: &Assignment) {
-        for (folder, _) in folders_of(want) {
+        for (folder, _) in directories_of(want) {
             if let Some(rows) = self.folders.get_mut(folder) {
                 rows.push(want.key.name.to_string());
                 self.written.entry(folder.clone()).or_default().push(want.key.name.to_string());
@@ -67,7 +67,8 @@ impl Storage {
         }
     }
 
-    /// Moves folders into the trash and out of it, as the agent does for the volumes that it gets.
+    /// Moves directories into and out of the trash, as the agent does for the volumes that it
+    /// receives.
     pub(super) fn follow(&mut self, objects: &Objects, now: Timestamp) {
         let returns = trash::to_undelete(objects, &self.trashed());
         let returns = self.trash.extract_if(.., |trashed, _| returns.contains(&trashed.folder));
@@ -78,7 +79,7 @@ impl Storage {
                 self.written.remove(&removal.folder);
                 continue;
             }
-            let trashed = TrashedFolder {
+            let trashed = TrashedDir {
                 deleted_at: now,
                 expires_at: now + Retention::default().0,
                 folder: removal.folder,
@@ -95,14 +96,14 @@ impl Storage {
     }
 }
 
-/// The folders of a pod, each with whether it must exist already.
-fn folders_of(want: &Assignment) -> impl Iterator<Item = (&VolumeFolder, bool)> {
+/// The directories of a pod, each with whether it must already exist.
+fn directories_of(want: &Assignment) -> impl Iterator<Item = (&VolumeDir, bool)> {
     want.volumes.iter().filter_map(|volume| match &volume.source {
-        Ok(Source::Folder { folder, must_exist, .. }) => Some((folder, *must_exist)),
+        Ok(Source::SourceDirectory { folder, must_exist, .. }) => Some((folder, *must_exist)),
         _ => None,
     })
 }
 
-fn missing(folder: &VolumeFolder) -> Error {
-    Error::Refused(format!("the data of claim {} are missing", folder.claim))
+fn missing(folder: &VolumeDir) -> Error {
+    Error::Refused(format!("the data of PVC {} is missing", folder.claim))
 }

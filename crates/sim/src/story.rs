@@ -1,4 +1,4 @@
-//! The events of a run, as lines for people.
+//! The events of a run, as human-readable lines.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ pub(super) struct Story {
     pub(super) names: Names,
     lines: Vec<Line>,
     hidden: BTreeSet<String>,
-    /// Whether nobody reads the story: a random run is told when it has failed.
+    /// Whether recording is off: the story of a random run is produced only if it fails.
     pub(super) is_muted: bool,
 }
 
@@ -88,7 +88,7 @@ impl Story {
         self.lines.push(Line { clock, keyword: keyword.to_owned(), text });
     }
 
-    /// Adds a text without a time: the answer to a question.
+    /// Adds text without a timestamp: the result of a query.
     pub(super) fn say(&mut self, text: &str) {
         if self.is_muted {
             return;

@@ -8,7 +8,7 @@ use std::{
 use delivery::{
     intake::is_news,
     units,
-    units::{Folder, Tip},
+    units::{SourceDirectory, Tip},
     unpushed,
 };
 use kinds::{GitSource, GitSourceSpec};
@@ -19,24 +19,24 @@ use state::View;
 
 use super::{
     repository::{Repository, manifests},
-    source::{LookError, Reading, not_recorded},
+    source::{PollError, Reading, not_recorded},
     world::World,
 };
 
 impl World {
-    /// Judges a tip for every unit that it concerns.
+    /// Evaluates a tip for every unit that it affects.
     pub(super) fn consider_units(
         &mut self,
         source: &str,
         spec: &GitSourceSpec,
         tip: &CommitId,
-    ) -> Result<(), LookError> {
+    ) -> Result<(), PollError> {
         let gone = || ("ReferenceMissing", format!("there is no commit {tip}"));
         let tip = self.survey(spec, tip).ok_or_else(gone)?;
         let mut round = UnitsRound::new(source, tip.clone());
         let mut failed = None;
         loop {
-            let view = self.view().ok_or_else(|| not_recorded("another server leads"))?;
+            let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
             let work = round.next(&view, self.clocks().now).map_err(not_recorded)?;
             match work {
                 None => return failed.map_or(Ok(()), Err),
@@ -61,10 +61,10 @@ impl World {
         }
     }
 
-    /// The folders and files directly in the path of a source.
+    /// The directories and files directly in the path of a source.
     fn survey(&self, spec: &GitSourceSpec, commit: &CommitId) -> Option<Tip> {
         let tree = &self.repository.get(commit)?.tree;
-        let (mut folders, mut beside) = (BTreeMap::<String, Folder>::new(), Vec::new());
+        let (mut folders, mut beside) = (BTreeMap::<String, SourceDirectory>::new(), Vec::new());
         for (path, bytes) in manifests(tree, &spec.path) {
             let inside = path[spec.path.len()..].trim_start_matches('/');
             let Some((name, _)) = inside.split_once('/') else {
@@ -108,9 +108,9 @@ impl World {
         unit: &DueUnit,
         tip: &CommitId,
         taken: &BTreeSet<Key>,
-    ) -> Result<(), LookError> {
+    ) -> Result<(), PollError> {
         self.confirm_pushed(&unit.name, tip)?;
-        let view = &self.view().ok_or_else(|| not_recorded("another server leads"))?;
+        let view = &self.view().ok_or_else(|| not_recorded("leadership lost"))?;
         let is_base = unpushed::of(view, &unit.name).is_some_and(|all| all.base == tip.as_str());
         if is_base && !is_news(view, &unit.name, tip, self.clocks().now) {
             return Ok(());

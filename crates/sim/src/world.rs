@@ -38,7 +38,7 @@ pub(super) struct World {
     pub(super) log: Log,
     pub(super) leading: Option<Leadership>,
     pub(super) repository: Repository,
-    /// The uids of the claims whose deletion a person has approved.
+    /// The UIDs of the PVCs whose deletion a user has approved.
     pub(super) approved_claims: BTreeSet<String>,
     pub(super) rendered: BTreeMap<(String, Arc<[u8]>), Arc<FileResult>>,
     pub(super) nodes: BTreeMap<NodeName, Node>,
@@ -47,13 +47,13 @@ pub(super) struct World {
     pub(super) story: Story,
     /// The time of the last change of State.
     pub(super) changed_at: Timestamp,
-    /// Whether delays vary, answers are lost and followers are late.
+    /// Whether delays vary, responses are lost and followers lag.
     pub(super) chaos: bool,
     /// Whether the leader stops after the next push, before it records the push.
     pub(super) dies_after_push: bool,
-    /// How far somebody has set the wall clocks of the servers ahead; negative for back.
+    /// The offset of the servers' wall clocks; negative if they are set back.
     pub(super) clock_ahead_ms: i64,
-    /// The folder that the main source reads; empty for the whole repository.
+    /// The directory that the main source reads; empty for the whole repository.
     pub(super) path: String,
     /// The source's policy for failed rollouts.
     pub(super) on_failure: Option<OnFailure>,
@@ -63,11 +63,11 @@ pub(super) struct World {
     pub(super) servers_die: bool,
     /// Whether the servers are of a release without witnesses.
     pub(super) has_old_servers: bool,
-    /// A fault that a test has planted.
+    /// A defect injected by a test.
     pub(super) planted: Option<Defect>,
-    /// A receiver of notices.
+    /// A notification receiver.
     pub(super) chat: Option<Chat>,
-    /// People with kubectl.
+    /// The kubectl clients.
     pub(super) clients: Vec<Client>,
     /// The number of contents that clients have written.
     pub(super) writes: u64,
@@ -83,9 +83,9 @@ pub(super) struct World {
     /// The nodes that were not on the status branch when a cluster was lost: the next cluster
     /// cannot know what runs there.
     pub(super) forgotten: BTreeSet<NodeName>,
-    /// Commands of controllers that State refused.
+    /// Controller commands that State rejected.
     pub(super) refusals: Vec<String>,
-    /// The first broken guarantee.
+    /// The first invariant violation.
     pub(super) failure: Option<String>,
     pub(super) electing: bool,
     /// The number of earlier clusters.
@@ -95,7 +95,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// A world without objects, with the fault that a test plants in it.
+    /// A world without objects, with the defect that a test injects.
     pub(super) fn new(seed: u64, planted: Option<Defect>) -> Self {
         Self {
             now: START,
@@ -139,8 +139,8 @@ impl World {
         }
     }
 
-    /// Lets delays vary from now on, and answers and servers be lost, all from a seed.
-    pub(super) fn begin_chaos(&mut self, seed: u64) {
+    /// Enables seeded chaos: varying delays, lost responses and lost servers.
+    pub(super) fn enable_chaos(&mut self, seed: u64) {
         self.rng = StdRng::seed_from_u64(seed);
         (self.chaos, self.servers_die) = (true, true);
         self.log.examine_every = EXAMINE_EVERY;

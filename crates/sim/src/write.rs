@@ -1,5 +1,5 @@
-//! The leader's work for writes through the API that become commits, and for `mainstay rollback`,
-//! as [`leader`] says.
+//! The leader's work for API writes that become commits, and for `mainstay rollback`, as directed
+//! by [`leader`].
 
 use delivery::{
     freeze,
@@ -24,7 +24,7 @@ use super::{
     world::World,
 };
 
-/// What a writer asks for.
+/// A writer's request.
 enum Request {
     /// The changes between two sets of files.
     Files { before: Tree, after: Tree },
@@ -35,7 +35,7 @@ enum Request {
 }
 
 impl Stage {
-    /// Makes the changes of the working copy by a write through the API.
+    /// Applies the changes of the working copy as an API write.
     pub(super) fn write_commit(&mut self, name: &str) {
         let before = self.world.repository.tree_of(self.pulled.as_ref());
         self.request(name, &Request::Files { before, after: self.tree.clone() });
@@ -48,7 +48,7 @@ impl Stage {
         replicas: Option<u32>,
         name: &str,
     ) -> CommandResult {
-        let view = self.world.view().ok_or("nobody leads")?;
+        let view = self.world.view().ok_or("no leader")?;
         let (namespace, app) = manifest::split(workload);
         let mut keys = kinds::workloads().into_iter().map(|kind| Key::new(kind, namespace, app));
         let key = keys.find(|key| view.origin_in(MAIN_SOURCE, key).is_some());
@@ -84,18 +84,18 @@ impl Stage {
         let answer = match result {
             Ok(commit) => {
                 self.world.examine_write(name, request, &commit);
-                "is done".to_owned()
+                "succeeded".to_owned()
             }
-            Err(CommitFailure::Unavailable(why)) => format!("is not known to be done: {why}"),
+            Err(CommitFailure::Unavailable(why)) => format!("has an unknown outcome: {why}"),
             Err(failure) if is_pushed && !is_interrupted => {
-                return self.world.fail(format!("{name} was pushed, and fails: {failure:?}"));
+                return self.world.fail(format!("{name} was pushed, but failed: {failure:?}"));
             }
             Err(CommitFailure::Forbidden(why)) => format!("is forbidden: {why}"),
             Err(CommitFailure::Refused(problems)) => {
                 let all: Vec<&str> = problems.iter().map(|problem| &*problem.message).collect();
-                format!("is refused: {}", all.join("; "))
+                format!("was rejected: {}", all.join("; "))
             }
-            Err(other) => format!("fails: {other:?}"),
+            Err(other) => format!("failed: {other:?}"),
         };
         self.world.story.tell(self.world.now, "write", &format!("{name} {answer}"));
         self.push(self.world.repository.tip.clone());
@@ -108,7 +108,7 @@ impl World {
         let mut writer =
             Writer::new(None, if is_change { WriteKind::Change } else { WriteKind::Operation });
         loop {
-            let view = self.view().ok_or_else(|| CommitFailure::not_now("nobody leads"))?;
+            let view = self.view().ok_or_else(|| CommitFailure::not_now("no leader"))?;
             match writer.next(&view)? {
                 WriteWork::Fetch if !self.repository.answers() => {
                     writer.failed(CommitFailure::not_now(UNREACHABLE))?;
@@ -137,7 +137,7 @@ impl World {
                     self.crash_between().map_err(CommitFailure::not_now)?;
                     self.consider_main(&commit)?;
                 }
-                // The leader's State has each entry at once, so no wait would help.
+                // The leader's State applies each entry immediately, so waiting would not help.
                 WriteWork::Wait(late) => return Err(late),
                 WriteWork::Answer(commit) => return Ok(commit),
             }
@@ -234,7 +234,7 @@ impl World {
         Ok(PushEnd::Applied(commit))
     }
 
-    /// Checks that an acknowledged write is in the commit that the answer names, and that State
+    /// Checks that an acknowledged write is in the commit given in the response, and that State
     /// knows this commit.
     fn examine_write(&mut self, name: &str, request: &Request, commit: &CommitId) {
         let files = self.repository.tree_of(Some(commit));
@@ -245,7 +245,7 @@ impl World {
             Request::Operation { .. } | Request::Rollback(_) => false,
         };
         if !is_known || is_missing {
-            self.fail(format!("the write {name} was acknowledged and is lost"));
+            self.fail(format!("write {name} was acknowledged, but then lost"));
         }
     }
 }

@@ -18,12 +18,12 @@ use sim::{Defect, Failure};
 #[global_allocator]
 static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
 
-/// The numbers of short and of long runs. A build that is not optimised takes six times as long for
-/// each; `tests/run simulation` makes one that is.
+/// The numbers of short and long runs. An unoptimized build takes six times as long for each;
+/// `tests/run simulation` uses an optimized one.
 const SEEDS: (u64, u64) = if cfg!(debug_assertions) { (50, 10) } else { (1_000, 100) };
 
-/// Virtual time of commits and faults in a short run, where they meet pods and clusters that only
-/// begin, and in a long one, where nodes are given up. `mainstay sim` has longer runs.
+/// Virtual time for commits and faults in a short run, where they hit pods and clusters that are
+/// just starting, and in a long one, where nodes are declared lost. `mainstay sim` has longer runs.
 const SHORT: Duration = Duration::from_secs(3);
 const LONG: Duration = Duration::from_secs(60);
 
@@ -31,8 +31,8 @@ const LONG: Duration = Duration::from_secs(60);
 const PARTITIONS: Duration = Duration::from_secs(25 * 60);
 const PARTITION_SEEDS: u64 = if cfg!(debug_assertions) { 3 } else { 40 };
 
-/// The planted faults that the first few seeds find. `MAINSTAY_FAULTS=all` (`tests/run faults`)
-/// looks for all faults, and the name of one for that one.
+/// The injected defects that the first few seeds find. `MAINSTAY_FAULTS=all` (`tests/run faults`)
+/// searches for all defects, and a defect's name selects only that one.
 const QUICK: [Defect; 7] = [
     Defect::ForgottenRequest,
     Defect::SnapshotGap,
@@ -43,7 +43,7 @@ const QUICK: [Defect; 7] = [
     Defect::UnseenOutage,
 ];
 
-/// Most seeds that one planted fault may take: three minutes in an optimised build.
+/// Maximum number of seeds for finding one injected defect: three minutes in an optimized build.
 const FAULT_SEEDS_MAX: u64 = 1_500;
 
 fn scripts() -> Vec<PathBuf> {
@@ -54,15 +54,15 @@ fn scripts() -> Vec<PathBuf> {
     paths
 }
 
-/// Does the work with the numbers from 0 on two threads, until there is no more of it.
+/// Calls `work` with increasing numbers from 0 on two threads, until no work is left.
 fn on_two_threads(work: impl Fn(usize) -> bool + Sync) {
     let next = AtomicUsize::new(0);
     let take = || while work(next.fetch_add(1, Ordering::Relaxed)) {};
     std::thread::scope(|scope| (0..2).for_each(|_| drop(scope.spawn(take))));
 }
 
-/// The output of each script's commands stands below them; `UPDATE_EXPECT=1` writes it again, for a
-/// review of the diff.
+/// Each script has the expected output below its commands; `UPDATE_EXPECT=1` regenerates it, so
+/// that the diff can be reviewed.
 #[test]
 fn every_script_gives_what_it_says() {
     let update = std::env::var_os("UPDATE_EXPECT").is_some();
@@ -133,8 +133,8 @@ fn run_seeds(
     failures.into_inner().unwrap()
 }
 
-/// No guarantee breaks under any fault, and the cluster recovers once the faults end.
-/// `MAINSTAY_SEED` and `MAINSTAY_SEEDS` choose other seeds.
+/// No invariant is violated under any fault, and the cluster recovers once the faults end.
+/// `MAINSTAY_SEED` and `MAINSTAY_SEEDS` select other seeds.
 fn keep_every_promise(seeds: u64, span: Duration) {
     let (first, seeds) =
         (number("MAINSTAY_SEED").unwrap_or(1), number("MAINSTAY_SEEDS").unwrap_or(seeds));
@@ -163,7 +163,7 @@ fn long_partitions_keep_one_pod_per_ordinal() {
     keep_every_promise(PARTITION_SEEDS, PARTITIONS);
 }
 
-/// A fault in a server, an agent or a disk does not stay unseen. Prints how long it takes to find.
+/// A defect in a server, an agent or a disk is detected. Prints how long it takes to find.
 #[test]
 fn random_runs_find_what_is_planted() {
     let wanted = std::env::var("MAINSTAY_FAULTS").ok();
@@ -179,7 +179,7 @@ fn random_runs_find_what_is_planted() {
         let span = if is_of_fencing { PARTITIONS } else { LONG };
         let found = run_seeds(1..FAULT_SEEDS_MAX, span, Some(fault), true);
         let seconds = begun.elapsed().as_secs_f64();
-        // A seed that fails without the fault has not found it.
+        // A seed that also fails without the defect has not found it.
         match found.iter().find(|f| run_seeds(f.seed..f.seed + 1, span, None, true).is_empty()) {
             Some(failure) => println!("{fault:?}: {seconds:.1} s, {failure}"),
             None => missed.push(fault),

@@ -1,4 +1,4 @@
-//! Files that are encrypted as the program `age` does it: whole, whatever is in them.
+//! Whole-file encryption of arbitrary content, compatible with the `age` tool.
 
 use std::io::{self, BufRead, Read, Write};
 
@@ -57,7 +57,7 @@ impl Keyring {
         decryptor.decrypt(identities).map_err(|error| match error {
             DecryptError::NoMatchingKeys => {
                 let own = self.recipients().join(", ");
-                io::Error::other(format!("it is sealed for somebody else than {own}"))
+                io::Error::other(format!("the file is not encrypted for {own}"))
             }
             error => damaged(error),
         })
@@ -65,7 +65,7 @@ impl Keyring {
 }
 
 fn damaged(why: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the file is damaged: {why}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("the file is corrupt: {why}"))
 }
 
 #[cfg(test)]
@@ -85,11 +85,11 @@ mod tests {
         assert_eq!(keys[0].0.decrypt(&sealed).unwrap(), b"all keys");
         assert_eq!(keys[1].0.decrypt(&sealed).unwrap(), b"all keys");
         let why = keys[2].0.decrypt(&sealed).unwrap_err();
-        assert!(why.contains("somebody else") && why.contains(&keys[2].1), "{why}");
+        assert!(why.contains("is not encrypted for") && why.contains(&keys[2].1), "{why}");
         let mut damaged = sealed;
         *damaged.last_mut().unwrap() ^= 1;
         let why = keys[0].0.decrypt(&damaged).unwrap_err();
-        assert!(why.contains("damaged"), "{why}");
+        assert!(why.contains("corrupt"), "{why}");
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! Binds a data key to the namespaces of its file (docs/adr/0027-sealed-values.md).
 //!
-//! The checksum of SOPS covers the values of a file without keys or separators, so it does not
-//! prove the namespace, and a further field could be removed. The data key is the one part without
-//! which nothing opens. So it has three parts: a secret, a mark that is derived from the secret,
-//! and a tag that is derived from the secret and the namespaces. To SOPS it is an ordinary key.
+//! The SOPS checksum covers the values of a file without keys or separators, so it does not
+//! authenticate the namespace, and an extra field could be removed. The data key is the only part
+//! without which nothing can be decrypted. So it has three parts: a secret, a mark that is derived
+//! from the secret, and a tag that is derived from the secret and the namespaces. To SOPS it is an
+//! ordinary key.
 
 use std::collections::BTreeSet;
 
@@ -20,11 +21,11 @@ const MARK_END: usize = SECRET_BYTES + 6;
 /// How a data key relates to the namespaces that a file names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Binding {
-    /// The key was made for these namespaces.
+    /// The key was generated for these namespaces.
     Same,
-    /// The key was made for other namespaces.
+    /// The key was generated for other namespaces.
     Other,
-    /// The key was made for no particular file, as SOPS makes them.
+    /// The key is not bound to any file, like those that SOPS generates.
     Absent,
 }
 

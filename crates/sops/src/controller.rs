@@ -1,9 +1,8 @@
-//! Decrypts values that were encrypted by the controller of SealedSecrets, with one of its keys.
+//! Decrypts values that were encrypted for the Sealed Secrets controller, with one of its keys.
 //!
-//! A value consists of a session key, encrypted with RSA-OAEP (SHA-256) and bound to the place of
-//! the Secret, and the plain value, encrypted with AES-256-GCM. OpenSSL decrypts the session key,
-//! since the time that it takes shows nothing about the key; the program contains OpenSSL anyway,
-//! for libgit2.
+//! A value consists of a session key, encrypted with RSA-OAEP (SHA-256) and bound to the Secret's
+//! scope, and the plaintext, encrypted with AES-256-GCM. OpenSSL decrypts the session key, since
+//! its timing reveals nothing about the key; the binary links OpenSSL anyway, for libgit2.
 
 use aes_gcm::{Aes256Gcm, KeyInit, Nonce, aead::Aead};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -18,7 +17,7 @@ use openssl::{
 
 use super::cipher::{DataKey, KEY_BYTES};
 
-/// Most keys that are read: a controller creates one a month.
+/// Maximum number of keys that are read: a controller creates one a month.
 const KEYS_MAX: usize = 240;
 
 /// A private key of a controller.
@@ -28,7 +27,7 @@ pub(super) type ControllerKey = PKey<Private>;
 pub(super) fn keys_of(text: &str) -> Result<Vec<ControllerKey>, String> {
     let mut keys = Vec::new();
     let read =
-        |pem: &[u8]| PKey::private_key_from_pem(pem).map_err(|_| "a private key in it is none");
+        |pem: &[u8]| PKey::private_key_from_pem(pem).map_err(|_| "contains an invalid private key");
     if text.contains("-----BEGIN ") {
         let is_private =
             |block: &&str| block.lines().next().is_some_and(|l| l.contains("PRIVATE KEY"));
@@ -47,13 +46,11 @@ pub(super) fn keys_of(text: &str) -> Result<Vec<ControllerKey>, String> {
         }
     }
     match keys.len() {
-        0 => {
-            Err("there is no private key in it: write what `kubectl get secret -n kube-system -l \
-                  sealedsecrets.bitnami.com/sealed-secrets-key -o yaml` prints"
-                .to_owned())
-        }
+        0 => Err("no private key found; use the output of `kubectl get secret -n kube-system -l \
+                 sealedsecrets.bitnami.com/sealed-secrets-key -o yaml`"
+            .to_owned()),
         1..=KEYS_MAX => Ok(keys),
-        _ => Err(format!("there are more than {KEYS_MAX} keys in it")),
+        _ => Err(format!("contains more than {KEYS_MAX} keys")),
     }
 }
 

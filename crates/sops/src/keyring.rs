@@ -1,4 +1,4 @@
-//! Private keys, and the values that they open.
+//! Private keys, and decryption with them.
 
 use std::{
     collections::BTreeMap,
@@ -19,8 +19,8 @@ use super::{
     controller::{self, ControllerKey},
 };
 
-/// Most data keys that are cached, one for each sealed file; unwrapping a key takes about 0.1 ms.
-/// When there are more, the whole cache is cleared.
+/// Maximum number of cached data keys, one for each sealed file; unwrapping a key takes about 0.1
+/// ms. When there are more, the whole cache is cleared.
 const KNOWN_MAX: usize = 4096;
 
 /// The prefix of a checksum that covers only the encrypted values, so that this checksum never
@@ -30,7 +30,7 @@ const ONLY_ENCRYPTED: [u8; 32] = [
     0x0b, 0x97, 0x5b, 0x3b, 0xf4, 0x4f, 0x72, 0xc6, 0xfd, 0xad, 0xec, 0x81, 0x76, 0xf2, 0x7d, 0x69,
 ];
 
-/// Private keys that open sealed values.
+/// Private keys that decrypt sealed values.
 #[derive(Default)]
 pub struct Keyring {
     identities: Vec<x25519::Identity>,
@@ -51,33 +51,32 @@ impl fmt::Debug for Keyring {
     }
 }
 
-/// The reason why a value cannot be opened.
+/// The reason why a value cannot be decrypted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnsealError {
     /// The server has no key.
     #[error(
-        "it is sealed for {recipients}, and there is no key here: set source.decryption.ageKeyFile \
-         on every server"
+        "sealed for {recipients}, but no decryption key is configured; set source.decryption.ageKeyFile on every \
+         server"
     )]
     NoKey {
-        /// The recipients that can open the value.
+        /// The recipients that can decrypt the value.
         recipients: String,
     },
     /// The server's keys belong to other recipients.
     #[error(
-        "it is sealed for {recipients}, and the key here is that of {ours}: seal it for that one \
-         as well"
+        "sealed for {recipients}, but the configured key is for {ours}; seal it for that recipient as well"
     )]
     OtherKey {
-        /// The recipients that can open the value.
+        /// The recipients that can decrypt the value.
         recipients: String,
         /// The recipients of the server's keys.
         ours: String,
     },
     /// The server has no key of a controller.
     #[error(
-        "it is sealed for the controller of SealedSecrets, and there is no key of one here: set \
-         source.decryption.sealedSecretsKeyFile on every server, or add the controller with its \
+        "sealed for the Sealed Secrets controller, but no controller key is configured; set \
+         source.decryption.sealedSecretsKeyFile on every server, or install the controller with its \
          CustomResourceDefinition"
     )]
     NoController,
@@ -108,21 +107,21 @@ impl Keyring {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            let identity: x25519::Identity = line
-                .parse()
-                .map_err(|_| format!("line {} is not an AGE-SECRET-KEY-1…", number + 1))?;
+            let identity: x25519::Identity = line.parse().map_err(|_| {
+                format!("line {} is not an age private key (AGE-SECRET-KEY-1…)", number + 1)
+            })?;
             keyring.recipients.push(identity.to_public().to_string());
             keyring.identities.push(identity);
         }
         match keyring.identities.is_empty() {
-            true => Err("there is not an AGE-SECRET-KEY-1… in it".to_owned()),
+            true => Err("no age private key (AGE-SECRET-KEY-1…) found".to_owned()),
             false => Ok(keyring),
         }
     }
 
-    /// The same keys, for sources of people who are trusted with some namespaces only. These
-    /// sources may open only files that name their own namespace and were not sealed for another
-    /// one: a person could have copied any other sealed value from another repository.
+    /// The same keys, for sources that are restricted to some namespaces. These sources may decrypt
+    /// only files that specify their own namespace and were not sealed for another one: any other
+    /// sealed value could have been copied from another repository.
     #[must_use]
     pub fn for_guests(&self) -> Self {
         let (identities, recipients) = (self.identities.clone(), self.recipients.clone());
@@ -136,12 +135,12 @@ impl Keyring {
         Self { unasked: true, ..Self::default() }
     }
 
-    /// Adds the private keys of a controller of SealedSecrets: as PEM, or as the Secrets in which
-    /// the controller stores them (`kubectl get secret -o yaml`).
+    /// Adds the private keys of a Sealed Secrets controller: as PEM, or as the Secrets in which the
+    /// controller stores them (`kubectl get secret -o yaml`).
     ///
     /// # Errors
     ///
-    /// The mistake in the text; the message leaves the text out.
+    /// The error in the text; the message does not include the text.
     pub fn with_controller(mut self, text: &str) -> Result<Self, String> {
         self.controller = controller::keys_of(text)?;
         Ok(self)
@@ -175,7 +174,7 @@ impl Keyring {
         }
         let namespace = object.key().namespace.as_str();
         if seal.namespace.as_deref().is_some_and(|bound| bound != namespace) {
-            return Err(UnsealError::Broken("it is sealed for another namespace".to_owned()));
+            return Err(UnsealError::Broken("sealed for a different namespace".to_owned()));
         }
         let key = self.data_key(&seal.age)?;
         let mut value = object.value();
@@ -194,16 +193,15 @@ impl Keyring {
         unmarked(value)
     }
 
-    /// Decrypts an object that the controller of SealedSecrets sealed, if the object is in the
-    /// place for which it was sealed.
+    /// Decrypts an object sealed for the Sealed Secrets controller, if the object is within the
+    /// scope for which it was sealed.
     fn open_of_controller(&self, object: &Object, scope: SealScope) -> Result<Object, UnsealError> {
         if self.controller.is_empty() {
             return Err(UnsealError::NoController);
         }
         if self.bound_only && scope == SealScope::Cluster {
-            let why = "it is sealed cluster-wide, and a source that is trusted with some namespaces \
-                       may have nothing opened that anybody could have copied: seal it again \
-                       without that";
+            let why = "sealed cluster-wide, which is not allowed in a namespace-restricted source because anyone could \
+                 have copied the value; seal it again with a narrower scope";
             return Err(UnsealError::Broken(why.to_owned()));
         }
         let label = controller::label(scope, object.key());
@@ -221,7 +219,7 @@ impl Keyring {
             });
             let Some(plain) = plain else {
                 return Err(UnsealError::Broken(format!(
-                    "no key here opens {name}: it was sealed for another controller, name or \
+                    "no configured key can decrypt {name}: it was sealed for a different controller, name or \
                      namespace"
                 )));
             };
@@ -243,17 +241,16 @@ impl Keyring {
             return Vec::new();
         }
         if self.bound_only && !file.is_bound() {
-            let message = "a file of this source has to say metadata.namespace in each of its \
-                           documents, and not mac_only_encrypted: seal it again so";
+            let message = "sealed files in this source must set metadata.namespace in every document and must not use \
+                 mac_only_encrypted; fix the file and seal it again";
             return vec![problem(file.line, "sops", message.to_owned())];
         }
         let namespaces = file.namespaces();
         let namespaces = namespaces.iter().map(String::as_str).collect();
         match self.data_key(&file.age) {
             Ok(key) if self.bound_only && binding::of(&key, &namespaces) == Binding::Other => {
-                let message = "this file was sealed for another namespace, or for more or fewer: \
-                               write the namespace into the plain manifest, and seal that with \
-                               `mainstay seal`";
+                let message = "this file was sealed for a different set of namespaces; set the namespace in the unencrypted \
+                     manifest and seal it with `mainstay seal`";
                 vec![problem(file.line, "sops", message.to_owned())]
             }
             Ok(key) => prove(&key, file, &problem),
@@ -261,8 +258,9 @@ impl Keyring {
         }
     }
 
-    /// Whether another team could have the values of an object opened in its own namespace, because
-    /// their data key is not bound to this namespace alone. False when no key here opens them.
+    /// Whether another team could have an object's values decrypted in its own namespace, because
+    /// their data key is not bound to this namespace alone. False when no configured key decrypts
+    /// them.
     pub fn needs_resealing(&self, object: &Object) -> bool {
         let Some(seal) = Seal::of(object).filter(|seal| seal.controller.is_none()) else {
             return false;
@@ -310,7 +308,7 @@ impl Keyring {
     }
 }
 
-/// An object with plain values, from which the annotation of the seal is removed.
+/// An object with decrypted values and without the seal annotation.
 fn unmarked(mut value: Value) -> Result<Object, UnsealError> {
     if let Some(annotations) = value["metadata"]["annotations"].as_object_mut() {
         annotations.remove(Seal::NAME);
@@ -347,7 +345,7 @@ fn opened(
     let is_text = encoded && seal.text.contains(name);
     let written = if is_text { "stringData" } else { field };
     let at = binding_of(&[written.to_owned(), name.to_owned()]);
-    let plain = key.open(&text, &at).ok_or_else(|| broken("was changed after it was sealed"))?;
+    let plain = key.open(&text, &at).ok_or_else(|| broken("was modified after it was sealed"))?;
     match (encoded, is_text) {
         (true, true) => Ok(Some(STANDARD.encode(plain))),
         (true, false) => {
@@ -382,20 +380,18 @@ fn prove(
                     sum.add(leaf, &plain);
                     continue;
                 }
-                let message = "this is not base64: write it under stringData, and seal it again";
+                let message = "value is not valid base64; move it to stringData and seal it again";
                 problems.push(problem(leaf.line, &leaf.field(), message.to_owned()));
             }
             None => {
-                let message = "this value was changed, or moved here, after it was sealed: seal it \
-                               again";
+                let message = "value was modified or moved after it was sealed; seal it again";
                 problems.push(problem(leaf.line, &leaf.field(), message.to_owned()));
             }
         }
     }
     let wanted = key.open(&file.mac, &file.modified);
     if problems.is_empty() && wanted.as_deref() != Some(sum.text().as_bytes()) {
-        let message = "the file was changed after it was sealed, and its checksum does not fit: \
-                       change it with `sops`, or seal it again";
+        let message = "checksum mismatch: the file was modified after it was sealed; edit it with `sops`, or seal it again";
         problems.push(problem(file.line, "sops.mac", message.to_owned()));
     }
     problems

@@ -1,15 +1,15 @@
-#![expect(clippy::disallowed_methods, reason = "I/O: draws keys and nonces")]
-//! Opens and makes sealed values, in the file format of SOPS with age keys.
+#![expect(clippy::disallowed_methods, reason = "I/O: generates keys and nonces")]
+//! Encrypts and decrypts sealed values, in the SOPS file format with age keys.
 //!
 //! In: private keys ([`Keyring`]) and sealed data. Functions: verify the checksum of a sealed file
 //! ([`Keyring::prove`]); decrypt the values of an object of State that has a [`Seal`](model::Seal)
-//! ([`Keyring::open`]); seal a manifest ([`seal`]); open a manifest to change it and seal it again
-//! ([`Keyring::open_text`]); open everything but the values in a file that is completely encrypted
+//! ([`Keyring::open`]); seal a manifest ([`seal`]); decrypt a manifest to change it and seal it
+//! again ([`Keyring::open_text`]); decrypt everything but the values in a fully encrypted file
 //! ([`Keyring::open_whole`]); encrypt a file of any content ([`encrypt`], [`Keyring::decrypt`]),
-//! which is for backups. Called by `server`, which reads and writes commits and sends sealed
-//! values to the parts that may read them, and by `mainstay seal`. `render::sealed` decides which
-//! values are encrypted, and how an object stores them. Never here: a plain value or a key in an
-//! error or a log.
+//! which is for backups. Called by `server`, which reads and writes commits and sends sealed values
+//! to the components that may read them, and by `mainstay seal`. `render::sealed` decides which
+//! values are encrypted, and how an object stores them. Plaintext values and keys never appear in
+//! an error or a log.
 
 mod archive;
 mod binding;

@@ -1,5 +1,5 @@
-//! Seals a plain manifest: only the values that must be encrypted change, and each document gets a
-//! `sops` block at its end.
+//! Seals an unencrypted manifest: only the values that must be encrypted change, and each document
+//! gets a `sops` block at its end.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +30,7 @@ const SEALED: &str = "ENC[AES256_GCM,";
 pub struct Order<'a> {
     /// The path of the file, for problems.
     pub path: &'a str,
-    /// The recipients that can open the file: `age1…`.
+    /// The recipients that can decrypt the file: `age1…`.
     pub recipients: &'a [String],
     /// The rule that selects the values to encrypt.
     pub rule: &'a Rule,
@@ -58,7 +58,7 @@ pub enum Fault {
 pub fn seal(text: &str, order: &Order<'_>) -> Result<String, Fault> {
     let fault = |text: &str| Fault::File(format!("{}: {text}", order.path));
     if is_sealed(text.as_bytes()) {
-        return Err(fault("it is sealed already: `sops` opens it to be changed"));
+        return Err(fault("already sealed; edit it with `sops`"));
     }
     let leaves = leaves_of(text, order.rule).map_err(|why| fault(&why))?;
     let key = binding::key_for(&rand::random::<[u8; SECRET_BYTES]>(), &namespaces(&leaves));
@@ -105,7 +105,7 @@ pub(super) fn locked(
     let leaves = leaves_of(text, order.rule).map_err(|why| fault(&why))?;
     if !leaves.iter().any(|leaf| leaf.is_sealed && !leaf.text.is_empty()) {
         let (field, rule) = order.rule.field();
-        let why = format!("{}: there is nothing to seal in it by {field}: {rule}", order.path);
+        let why = format!("{}: nothing to seal with {field}: {rule}", order.path);
         return Err(Fault::Empty(why));
     }
     let mut edits = comments(text, &leaves, order.rule, &lock.key);
@@ -119,7 +119,7 @@ pub(super) fn locked(
         }
     }
     let mac = lock.key.close(&sum.text(), "str", order.now);
-    let mac = mac.ok_or_else(|| fault("no checksum"))?;
+    let mac = mac.ok_or_else(|| fault("cannot encrypt the checksum"))?;
     edits.extend(blocks(text, &|in_flow| block(&mac, in_flow)));
     let sealed = edited(text, edits);
     if let Some(problem) = render_file(order.path, sealed.as_bytes()).problems.first() {
@@ -137,7 +137,7 @@ fn wrapped(key: &DataKey, recipients: &[String]) -> Result<Vec<WrappedKey>, Faul
         Ok(WrappedKey { recipient: recipient.clone(), enc })
     };
     match recipients.is_empty() {
-        true => Err(Fault::Recipient("there is nobody to seal it for".to_owned())),
+        true => Err(Fault::Recipient("no recipients specified".to_owned())),
         false => recipients.iter().map(wrap).collect(),
     }
 }

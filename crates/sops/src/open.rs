@@ -1,4 +1,4 @@
-//! Opens a sealed manifest, so that it can be changed and sealed again.
+//! Decrypts a sealed manifest, so that it can be changed and sealed again.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::{
 /// The field of the `sops` block with the time to which the checksum is bound.
 const MODIFIED: &str = "lastmodified";
 
-/// A sealed manifest with plain values, and the data with which it is sealed again in the same way.
+/// A sealed manifest with decrypted values, and the data needed to seal it again in the same way.
 pub struct Plain {
     /// The manifest, without its `sops` block. Sealed comments stay encrypted.
     pub text: String,
@@ -30,18 +30,19 @@ pub struct Plain {
 }
 
 impl Keyring {
-    /// Opens a whole manifest. The checksum is verified first, so that values which another person
-    /// inserted are never opened.
+    /// Decrypts a whole manifest. The checksum is verified first, so that values inserted by
+    /// someone else are never decrypted.
     ///
     /// # Errors
     ///
-    /// The reason why the manifest cannot be opened; the message leaves its content out.
+    /// The reason why the manifest cannot be decrypted; the message does not include its content.
     pub fn open_text(&self, path: &str, text: &str) -> Result<Plain, Problem> {
         let problem =
             |message: String| Problem { file: path.to_owned(), message, ..Problem::default() };
-        let unread = || problem("it cannot be read without its seal".to_owned());
+        let unread = || problem("cannot separate the manifest from its `sops` block".to_owned());
         let mut result = render_file(path, text.as_bytes());
-        let file = result.sealed.pop().ok_or_else(|| problem("it is not sealed".to_owned()))?;
+        let file =
+            result.sealed.pop().ok_or_else(|| problem("the file is not sealed".to_owned()))?;
         if let Some(first) = self.prove(&file).into_iter().next() {
             return Err(first);
         }

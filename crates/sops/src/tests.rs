@@ -1,5 +1,5 @@
-//! Compatibility with SOPS: recorded files of SOPS are in `tests/sealed`, and where the program is
-//! installed, it opens files that were sealed here.
+//! Compatibility with SOPS: files recorded from SOPS are in `tests/sealed`, and if `sops` is
+//! installed, it decrypts files that were sealed here.
 
 use std::{
     path::{Path, PathBuf},
@@ -29,7 +29,7 @@ fn keys(name: &str) -> Keyring {
     Keyring::parse(&fixture(name)).unwrap()
 }
 
-/// The opened objects of a file, and all its problems.
+/// The decrypted objects of a file, and all its problems.
 fn opened(text: &str, keyring: &Keyring) -> (Vec<Value>, Vec<Problem>) {
     let result = render_file("a.yaml", text.as_bytes());
     let mut problems = result.problems.clone();
@@ -78,8 +78,8 @@ fn sops_encrypted_fixtures_are_decrypted() {
     same_as_plain(&fixture("secret.json"), &fixture("plain/secret.json"));
 }
 
-/// `sops -e` without a rule seals all fields of a file. Opening it leaves the values sealed: the
-/// result is a file with only sealed values, and its checksum.
+/// `sops -e` without a rule encrypts all fields of a file. Decrypting it leaves the values sealed:
+/// the result is a file with only sealed values, and its checksum.
 #[test]
 fn fully_encrypted_file_is_decrypted_except_for_its_secret_values() {
     let whole = fixture("everything.yaml");
@@ -94,12 +94,12 @@ fn fully_encrypted_file_is_decrypted_except_for_its_secret_values() {
         Some(Whole::Shut(line, why)) => format!("{line}: {why}"),
         other => panic!("{other:?}"),
     };
-    assert!(why(&keys("other.txt"), &whole).contains("seal it for that one"));
-    assert!(why(&Keyring::default(), &whole).contains("there is no key here"));
-    assert!(why(&keys("key.txt").for_guests(), &whole).contains("this source may not"));
+    assert!(why(&keys("other.txt"), &whole).contains("seal it for that recipient"));
+    assert!(why(&Keyring::default(), &whole).contains("no decryption key is configured"));
+    assert!(why(&keys("key.txt").for_guests(), &whole).contains("not allowed in this source"));
     assert_eq!(Keyring::unasked().open_whole(whole.as_bytes()), Some(Whole::Unasked));
     let moved = whole.replace("    name: ENC", "    other: ENC");
-    assert!(why(&keys("key.txt"), &moved).starts_with("5: metadata.other was changed"));
+    assert!(why(&keys("key.txt"), &moved).starts_with("5: metadata.other was modified"));
     // A change that only the checksum detects.
     let less: String =
         text.lines().filter(|l| !l.contains("tier:")).map(|l| format!("{l}\n")).collect();
@@ -107,8 +107,8 @@ fn fully_encrypted_file_is_decrypted_except_for_its_secret_values() {
     assert!(lines(&problems).contains("sops.mac"), "{problems:?}");
 }
 
-/// What must not happen: a Deployment that is sealed in Git, while the log has its environment in
-/// plain text.
+/// Must not happen: a Deployment is sealed in Git, while the Raft log has its environment in
+/// plaintext.
 #[test]
 fn only_secrets_and_config_maps_may_be_fully_encrypted() {
     let Some(program) = sops() else {
@@ -131,11 +131,11 @@ fn only_secrets_and_config_maps_may_be_fully_encrypted() {
     };
     let pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec: {hostname: canary}\n";
     let Some(Whole::Shut(2, why)) = sealed(pod) else { panic!("{:?}", sealed(pod)) };
-    assert!(why.starts_with("it is a Pod") && !why.contains("canary"), "{why}");
+    assert!(why.starts_with("kind Pod cannot be sealed") && !why.contains("canary"), "{why}");
     let copy = "apiVersion: v1\nkind: Secret\nmetadata:\n  name: a\n  annotations:\n    \
                 kubectl.kubernetes.io/last-applied-configuration: canary\n";
     let Some(Whole::Shut(6, why)) = sealed(copy) else { panic!("{:?}", sealed(copy)) };
-    assert!(why.contains("holds the values once more"), "{why}");
+    assert!(why.contains("contains a copy of the values"), "{why}");
 }
 
 /// The files of `tests/sealed/controller` were made by the controller's own code.
@@ -168,7 +168,7 @@ fn sealed_secrets_are_decrypted_only_within_their_scope() {
         assert!(value["metadata"]["annotations"].is_null());
         assert_eq!(Keyring::default().open(object), Err(UnsealError::NoController));
     }
-    // A value opens only within its scope, even if the file claims another one.
+    // A value is decrypted only within its scope, even if the file claims another one.
     let opens = |from: &str, to: &str, keyring: &Keyring| -> Vec<bool> {
         objects(&text.replace(from, to)).iter().map(|object| keyring.open(object).is_ok()).collect()
     };
@@ -214,7 +214,7 @@ fn decrypting_and_reencrypting_a_file_preserves_its_values() {
         }
     }
     let why = Keyring::default().open_text("a.yaml", &fixture("secret.yaml")).err().unwrap();
-    assert!(why.to_string().contains("there is no key here"), "{why}");
+    assert!(why.to_string().contains("no decryption key is configured"), "{why}");
 }
 
 fn check(text: &str, keyring: &Keyring, expected: Expect) {
@@ -236,23 +236,23 @@ fn file_modified_after_encryption_is_rejected() {
         &file.replace("name: db", "name: web"),
         &keyring,
         expect![[r#"
-        a.yaml:22: sops.mac: the file was changed after it was sealed, and its checksum does not fit: change it with `sops`, or seal it again
-    "#]],
+            a.yaml:22: sops.mac: checksum mismatch: the file was modified after it was sealed; edit it with `sops`, or seal it again
+        "#]],
     );
     check(
         &file.replace("tier: \"1\"", "tier: \"2\""),
         &keyring,
         expect![[r#"
-        a.yaml:22: sops.mac: the file was changed after it was sealed, and its checksum does not fit: change it with `sops`, or seal it again
-    "#]],
+            a.yaml:22: sops.mac: checksum mismatch: the file was modified after it was sealed; edit it with `sops`, or seal it again
+        "#]],
     );
     check(
         &file.replace("token: ENC", "other: ENC"),
         &keyring,
         expect![[r#"
-        a.yaml:16: data.other: this value was changed, or moved here, after it was sealed: seal it again
-        data.other was changed after it was sealed
-    "#]],
+            a.yaml:16: data.other: value was modified or moved after it was sealed; seal it again
+            data.other was modified after it was sealed
+        "#]],
     );
     let (before, value) = file.split_once("password: ENC[AES256_GCM,data:").unwrap();
     let other = if value.starts_with('A') { "B" } else { "A" };
@@ -261,23 +261,23 @@ fn file_modified_after_encryption_is_rejected() {
         &bent,
         &keyring,
         expect![[r#"
-        a.yaml:18: stringData.password: this value was changed, or moved here, after it was sealed: seal it again
-        data.password was changed after it was sealed
-    "#]],
+            a.yaml:18: stringData.password: value was modified or moved after it was sealed; seal it again
+            data.password was modified after it was sealed
+        "#]],
     );
     check(
         &file.replace("    empty: \"\"", "    empty: canary"),
         &keyring,
         expect![[r#"
-        a.yaml:20: stringData.empty: this value should be encrypted and is not: seal the file again, and take the value for known to everybody who can read the repository
-    "#]],
+            a.yaml:20: stringData.empty: this value should be encrypted but is not: seal the file again, and treat the value as exposed to anyone who can read the repository
+        "#]],
     );
     check(
         &file.replace("lastmodified: \"2026", "lastmodified: \"2025"),
         &keyring,
         expect![[r#"
-        a.yaml:22: sops.mac: the file was changed after it was sealed, and its checksum does not fit: change it with `sops`, or seal it again
-    "#]],
+            a.yaml:22: sops.mac: checksum mismatch: the file was modified after it was sealed; edit it with `sops`, or seal it again
+        "#]],
     );
     // The checksum of this file covers only its encrypted values.
     let file = fixture("only_encrypted.yaml");
@@ -286,8 +286,8 @@ fn file_modified_after_encryption_is_rejected() {
         &file.replace("mac_only_encrypted: true", "mac_only_encrypted: false"),
         &keyring,
         expect![[r#"
-        a.yaml:22: sops.mac: the file was changed after it was sealed, and its checksum does not fit: change it with `sops`, or seal it again
-    "#]],
+            a.yaml:22: sops.mac: checksum mismatch: the file was modified after it was sealed; edit it with `sops`, or seal it again
+        "#]],
     );
 }
 
@@ -297,23 +297,23 @@ fn decryption_errors_name_the_recipients_or_the_cause() {
         &fixture("others.yaml"),
         &keys("key.txt"),
         expect![[r#"
-        a.yaml:22: sops.age: it is sealed for age18ldv4z5haf2kezvlqr79zpapc7f2w2da8j4600hey60tu82c6fxqyq5xxm, and the key here is that of age1ours: seal it for that one as well
-        it is sealed for age18ldv4z5haf2kezvlqr79zpapc7f2w2da8j4600hey60tu82c6fxqyq5xxm, and the key here is that of age1ours: seal it for that one as well
-    "#]],
+            a.yaml:22: sops.age: sealed for age18ldv4z5haf2kezvlqr79zpapc7f2w2da8j4600hey60tu82c6fxqyq5xxm, but the configured key is for age1ours; seal it for that recipient as well
+            sealed for age18ldv4z5haf2kezvlqr79zpapc7f2w2da8j4600hey60tu82c6fxqyq5xxm, but the configured key is for age1ours; seal it for that recipient as well
+        "#]],
     );
     check(
         &fixture("secret.yaml"),
         &Keyring::default(),
         expect![[r#"
-        a.yaml:22: sops.age: it is sealed for age1ours, and there is no key here: set source.decryption.ageKeyFile on every server
-        it is sealed for age1ours, and there is no key here: set source.decryption.ageKeyFile on every server
-    "#]],
+            a.yaml:22: sops.age: sealed for age1ours, but no decryption key is configured; set source.decryption.ageKeyFile on every server
+            sealed for age1ours, but no decryption key is configured; set source.decryption.ageKeyFile on every server
+        "#]],
     );
     check(
         &fixture("everything.yaml"),
         &keys("key.txt"),
         expect![[r#"
-            a.yaml:3: kind: only the data of Secrets and ConfigMaps may be sealed, since everything else is shown to everybody: seal the file with encrypted_regex: ^(data|stringData)$
+            a.yaml:3: kind: only the data of Secrets and ConfigMaps can be sealed, because all other fields are visible to everyone: seal the file with encrypted_regex: ^(data|stringData)$
         "#]],
     );
     let file = fixture("secret.yaml");
@@ -321,34 +321,34 @@ fn decryption_errors_name_the_recipients_or_the_cause() {
         &file.replace("    age:", "    pgp:"),
         &keys("key.txt"),
         expect![[r#"
-        a.yaml:22: sops: it has no age recipient, and other keys are not opened here: seal it for the cluster's age recipient as well
-    "#]],
+            a.yaml:22: sops: the file has no age recipient, and other key types are not supported: also seal it for the cluster's age recipient
+        "#]],
     );
     check(
         &file.replace("encrypted_regex: ^(data|stringData)$", "encrypted_comment_regex: x"),
         &keys("key.txt"),
         expect![[r#"
-        a.yaml:22: sops: values that comments select are not opened here: select them by encrypted_regex and seal the file again
-    "#]],
+            a.yaml:22: sops: selecting encrypted values by comment is not supported: select them with encrypted_regex and seal the file again
+        "#]],
     );
     check(
         "sops:\n  mac: x\n---\nkind: Secret\n",
         &keys("key.txt"),
         expect![[r#"
-            a.yaml:1: sops: it is not a block of SOPS: `lastmodified` is missing: add it
+            a.yaml:1: sops: invalid SOPS metadata: `lastmodified` is required
         "#]],
     );
-    // An encrypted number is refused, as a Secret's values must be text.
+    // An encrypted number is rejected, as a Secret's values must be strings.
     check(
         &file.replacen("type:str", "type:int", 1),
         &keys("key.txt"),
         expect![[r#"
-        a.yaml:16: data.token: a value has to be a text and this is of type int: open the file and write it in quotes
-    "#]],
+            a.yaml:16: data.token: expected a string, got type int: decrypt the file and quote the value
+        "#]],
     );
     assert!(Keyring::parse("# none\n").is_err());
     let wrong = Keyring::parse("AGE-SECRET-KEY-1CANARY").unwrap_err();
-    assert_eq!(wrong, "line 1 is not an AGE-SECRET-KEY-1…");
+    assert_eq!(wrong, "line 1 is not an age private key (AGE-SECRET-KEY-1…)");
     assert!(!format!("{:?}", keys("key.txt")).contains("SECRET"));
 }
 
@@ -359,7 +359,7 @@ fn encrypted_values_cannot_be_forged_or_moved_to_another_namespace() {
     let keyring = keys("key.txt");
     let result = render_file("a.yaml", fixture("secret.yaml").as_bytes());
     let sealed = result.objects[0].object.clone();
-    // The object as it is stored, as a user who read the log could write it.
+    // The object as it is stored, as a user who read the Raft log could write it.
     let mut value = sealed.value();
     value["metadata"]["namespace"] = "mine".into();
     let forged = render_file("b.yaml", value.to_string().as_bytes());
@@ -379,8 +379,8 @@ fn encrypted_values_cannot_be_forged_or_moved_to_another_namespace() {
         lines(&result.sealed.iter().flat_map(|file| guests.prove(file)).collect::<Vec<_>>())
     };
     assert_eq!(guests("secret.yaml", "\u{0}"), "");
-    assert!(guests("only_encrypted.yaml", "\u{0}").contains("has to say metadata.namespace"));
-    assert!(guests("secret.yaml", "    namespace: shop\n").contains("has to say"));
+    assert!(guests("only_encrypted.yaml", "\u{0}").contains("must set metadata.namespace"));
+    assert!(guests("secret.yaml", "    namespace: shop\n").contains("must set"));
     // A kustomization may change the names of sealed objects, but not their namespace.
     let files = |kustomization: &'static str| {
         let secret = fixture("secret.yaml");
@@ -398,7 +398,7 @@ fn encrypted_values_cannot_be_forged_or_moved_to_another_namespace() {
     let built = files("resources: [secret.yaml]\nnamespace: mine\n");
     assert!(lines(&built.problems).contains("sealed for namespace shop"), "{built:?}");
     let generator = "secretGenerator: [{name: x, files: [secret.yaml]}]\n";
-    assert!(lines(&files(generator).problems).contains("no generator opens it"));
+    assert!(lines(&files(generator).problems).contains("generators cannot decrypt files"));
 }
 
 fn order<'a>(recipients: &'a [String], rule: &'a Rule) -> Order<'a> {
@@ -406,7 +406,7 @@ fn order<'a>(recipients: &'a [String], rule: &'a Rule) -> Order<'a> {
     Order { path: "a.yaml", recipients, rule, only_encrypted: false, now }
 }
 
-/// The path of the program SOPS.
+/// The path of the `sops` binary.
 fn sops() -> Option<PathBuf> {
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/sops");
     let found = std::env::var_os("PATH").unwrap_or_default();
@@ -418,7 +418,7 @@ fn run_sops(program: &Path, key: &str, args: &[&str]) -> Output {
     Command::new(program).args(args).env("SOPS_AGE_KEY_FILE", path_of(key)).output().unwrap()
 }
 
-/// Seals a file and opens it again, here and with SOPS if it is installed.
+/// Seals a file and decrypts it again, here and with SOPS if it is installed.
 fn round(name: &str, rule: &Rule, only_encrypted: bool) {
     let plain = fixture(&format!("plain/{name}"));
     let both: Vec<String> =
@@ -427,7 +427,7 @@ fn round(name: &str, rule: &Rule, only_encrypted: bool) {
     let sealed = seal(&plain, &order).unwrap();
     same_as_plain(&sealed, &plain);
     assert!(!sealed.contains("hunter1"), "a comment shows what was sealed: {sealed}");
-    assert!(seal(&sealed, &order).unwrap_err().to_string().contains("sealed already"));
+    assert!(seal(&sealed, &order).unwrap_err().to_string().contains("already sealed"));
     let Some(program) = sops() else {
         testutil::skip(
             &testutil::test_name(),
@@ -461,7 +461,7 @@ fn sops_decrypts_files_encrypted_by_mainstay() {
     round("secret.yaml", &Rule::unencrypted_regex(rest).unwrap(), false);
 }
 
-/// Opens files of the installed SOPS.
+/// Decrypts files encrypted by the installed SOPS.
 #[test]
 fn files_encrypted_by_the_installed_sops_are_decrypted() {
     let Some(program) = sops() else {
@@ -536,13 +536,13 @@ fn encryption_errors_explain_the_cause() {
     reasons.push(why(&secret.replace("canary", "17"), &order(&recipients, &usual)));
     reasons.push(why(&secret.replace("Secret", "Pod"), &order(&recipients, &usual)));
     expect![[r#"
-        there is nobody to seal it for
+        no recipients specified
         "age1canary" is not an age recipient (age1…)
-        a.yaml: there is nothing to seal in it by encrypted_regex: ^(data|stringData|binaryData)$
-        a.yaml: anchors, aliases and tags are not read in a sealed file: write it out
-        a.yaml: a date without quotes is a time to some readers and a text to others: write it in quotes
-        a.yaml:4: stringData.a: a value has to be a text and this is of type int: open the file and write it in quotes
-        a.yaml:4: stringData.a: only the data of Secrets and ConfigMaps may be sealed, since everything else is shown to everybody: seal the file with encrypted_regex: ^(data|stringData)$
+        a.yaml: nothing to seal with encrypted_regex: ^(data|stringData|binaryData)$
+        a.yaml: anchors, aliases and tags are not supported in a sealed file: write out the values
+        a.yaml: an unquoted date is a timestamp to some YAML parsers and a string to others: quote it
+        a.yaml:4: stringData.a: expected a string, got type int: decrypt the file and quote the value
+        a.yaml:4: stringData.a: only the data of Secrets and ConfigMaps can be sealed, because all other fields are visible to everyone: seal the file with encrypted_regex: ^(data|stringData)$
     "#]].assert_eq(&(reasons.join("\n") + "\n"));
 }
 
@@ -578,7 +578,10 @@ fn restricted_source_decrypts_a_file_only_in_its_original_namespace() {
         let file =
             render_file("a.yaml", sealed(own).replace(own, forged).as_bytes()).sealed.remove(0);
         assert_eq!(keyring.prove(&file), [], "the checksum does not notice {forged}");
-        assert!(lines(&guests.prove(&file)).contains("sealed for another namespace"), "{forged}");
+        assert!(
+            lines(&guests.prove(&file)).contains("sealed for a different set of namespaces"),
+            "{forged}"
+        );
     }
     let own = sealed("{name: pay, namespace: shop}");
     let edited = keyring.open_text("a.yaml", &own).unwrap();

@@ -18,12 +18,12 @@ const KINDS: [&str; 2] = ["Secret", "ConfigMap"];
 /// everybody could read them.
 const COPY: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// The result of opening a file that is completely encrypted.
+/// The result of decrypting a fully encrypted file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Whole {
     /// The text, in which only the values of Secrets and ConfigMaps are still encrypted.
     Opened(String),
-    /// The line and the reason why the file cannot be opened.
+    /// The line and the reason why the file cannot be decrypted.
     Shut(u32, String),
     /// There are no keys, as for [`Keyring::unasked`], so the content is not known.
     Unasked,
@@ -44,8 +44,8 @@ impl Keyring {
     fn open_frame(&self, text: &str) -> Result<String, (u32, String)> {
         let whole = |why: String| (1, why);
         if self.is_for_guests() {
-            let why = "the whole file is sealed, which this source may not have opened: seal it \
-                       with encrypted_regex: ^(data|stringData)$";
+            let why = "the whole file is encrypted, which is not allowed in this source; seal it with encrypted_regex: \
+                 ^(data|stringData)$";
             return Err(whole(why.to_owned()));
         }
         let age = recipients_of(text).map_err(whole)?;
@@ -58,23 +58,22 @@ impl Keyring {
             let Some(plain) = plain(&key, leaf) else {
                 let what = leaf.field();
                 return wrong(format!(
-                    "{what} was changed, or moved here, after it was sealed: seal the file again"
+                    "{what} was modified or moved after it was sealed; seal the file again"
                 ));
             };
             if leaf.path == ["kind"] {
                 kinds += 1;
                 if !KINDS.contains(&plain.as_str()) {
                     return wrong(format!(
-                        "it is a {plain}, and only Secrets and ConfigMaps may be sealed, since \
-                         everything else is shown to everybody: open the file, and move what is \
-                         secret into a Secret"
+                        "kind {plain} cannot be sealed: only Secrets and ConfigMaps can, because all other \
+                         objects are visible to everyone; decrypt the file and move the sensitive values into a \
+                         Secret"
                     ));
                 }
             }
             if leaf.path.last().is_some_and(|key| key == COPY) {
                 return wrong(format!(
-                    "the annotation {COPY} holds the values once more, for everybody to read: \
-                     remove it with `sops`"
+                    "annotation {COPY} contains a copy of the values that everyone could read; remove it with `sops`"
                 ));
             }
             let written = match leaf_kind(&leaf.text) {
@@ -84,7 +83,7 @@ impl Keyring {
             edits.push((leaf.span.clone(), written));
         }
         if kinds == 0 {
-            return Err(whole("it has no kind".to_owned()));
+            return Err(whole("the file has no kind".to_owned()));
         }
         Ok(with_rule(&edited(text, edits), &usual))
     }

@@ -1,4 +1,4 @@
-//! Commits: collects the parts of a commit, and applies all of them at once.
+//! Commits: collects the parts of a commit, and applies them atomically.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ impl State {
         let fits = staged().all(|p| p.commit == adopt.commit && p.parts == adopt.parts);
         if !fits || staged().count() != adopt.part as usize {
             self.unstage(&source);
-            let text = format!("part {} of {} came out of order", adopt.part, adopt.parts);
+            let text = format!("part {} of {} arrived out of order", adopt.part, adopt.parts);
             return Err(Refusal::Misplaced(text));
         }
         // An earlier part may be of an older version, whose objects are merged here.
@@ -117,8 +117,8 @@ impl State {
         }
     }
 
-    /// Releases a source after its object was written, if the object is gone, or if its units now
-    /// have all of its objects.
+    /// Releases a source after its object was written, if the object was deleted, or if its units
+    /// now own all of its objects.
     pub(super) fn settle_source(&mut self, key: &Key) {
         if !key.is::<GitSource>() || key.name == MAIN_SOURCE {
             return;

@@ -19,7 +19,7 @@ use super::{
     view::{ClusterConfig, View},
 };
 
-/// Gives a Service its missing ClusterIP and node ports, and refuses those that another Service
+/// Gives a Service its missing ClusterIP and node ports, and rejects those that another Service
 /// has.
 pub(super) fn service(view: &View, key: &Key, value: &mut Value) -> Result<(), Refusal> {
     let Some(config) = view.config() else { return Ok(()) };
@@ -72,7 +72,9 @@ fn node_ports_of(
         let free = (0..count)
             .map(|n| config.node_port_min + ((start + n) % count) as u16)
             .find(|p| view.holder_of_port(*p).is_none() && !taken.contains(p))
-            .ok_or_else(|| Refusal::Exhausted(format!("{key}: no free node port is left")))?;
+            .ok_or_else(|| {
+                Refusal::Exhausted(format!("{key}: no free node ports are available"))
+            })?;
         taken.push(free);
         port["nodePort"] = free.into();
     }
@@ -87,14 +89,14 @@ fn port_number(port: &Value) -> Option<u16> {
 pub(super) fn node(view: &View, value: &mut Value) -> Result<(), Refusal> {
     let Some(config) = view.config() else { return Ok(()) };
     if !value["spec"]["podCIDR"].is_string() {
-        let cidr = free_pod_ranges(view, config)
-            .next()
-            .ok_or_else(|| Refusal::Exhausted("no pod range is left for another node".into()))?;
+        let cidr = free_pod_ranges(view, config).next().ok_or_else(|| {
+            Refusal::Exhausted("no pod CIDR is available for another node".into())
+        })?;
         value["spec"]["podCIDR"] = cidr.as_str().into();
         value["spec"]["podCIDRs"] = json!([cidr]);
     }
     let own: Option<Cidr> = value["spec"]["podCIDR"].as_str().and_then(|cidr| cidr.parse().ok());
-    // A machine with a server alone has its own address in place of a range.
+    // A server-only host has its own address in place of a range.
     let own = own.filter(|own| Cidr::around(config.pod_base, config.pod_prefix).covers(*own));
     if let Some((own, ipv6)) = own.zip(config.ipv6) {
         value["spec"]["podCIDRs"] = json!([own, ipv6.pods.embed_range(own)]);

@@ -44,7 +44,7 @@ pub struct State {
     pub(super) request_order: Vector<RequestId>,
     pub(super) outbox_next: u64,
     pub(super) cooled: DropMark,
-    /// The newest version of the log that was applied: a release that reads this version reads the
+    /// The newest Raft log version that was applied: a release that reads this version can read the
     /// snapshots of this State.
     pub(super) version: u16,
 }
@@ -100,14 +100,14 @@ impl State {
         Self { view: view.clone(), cooled: DropMark::at(Revision(u64::MAX / 2)), ..Self::default() }
     }
 
-    /// Applies one entry: every command in order, each completely or not at all. When one is
-    /// [outdated](Refusal::Outdated), none is applied, so that the proposer can repeat them all.
+    /// Applies one entry: every command in order, each atomically. When one is
+    /// [outdated](Refusal::Outdated), none is applied, so that the proposer can retry them all.
     ///
     /// An entry whose id was applied before returns its old outcomes and changes nothing.
     pub fn apply(&mut self, entry: Entry) -> Vec<Outcome> {
         if entry.version > LOG_VERSION {
             let text = format!(
-                "entry of log version {}, this server reads up to {LOG_VERSION}: update it",
+                "entry has Raft log version {}, but this server supports up to {LOG_VERSION}; upgrade this server",
                 entry.version
             );
             return vec![Outcome::Refused(Refusal::Misplaced(text))];
@@ -151,7 +151,7 @@ impl State {
 
     fn transact_all(&mut self, commands: Vec<Command>, context: &mut Context) -> Vec<Outcome> {
         let (count, revision) = (commands.len(), self.view.revision);
-        // A single command takes itself back.
+        // A single command rolls itself back.
         let before = (count > 1).then(|| (self.view.clone(), self.outbox_next));
         let mut outcomes = Vec::with_capacity(count);
         for command in commands {
@@ -168,7 +168,7 @@ impl State {
         outcomes
     }
 
-    /// Runs one command; a refused command changes nothing.
+    /// Runs one command; a rejected command changes nothing.
     fn transact(&mut self, command: Command, context: &mut Context) -> Outcome {
         let (view, outbox_next) = (self.view.clone(), self.outbox_next);
         match self.run(command, context) {
@@ -215,9 +215,9 @@ impl State {
         }
     }
 
-    /// Puts an item into the outbox, unless the same item is waiting there.
+    /// Adds an item to the outbox, unless the same item is already waiting there.
     ///
-    /// A waiting note may be under way with older content. The new item replaces it, so that the
+    /// A waiting note may be in flight with older content. The new item replaces it, so that the
     /// acknowledgement of the old note does not remove the new one.
     fn enqueue(&mut self, item: OutboxItem) {
         let mut waiting = self.view.outbox.iter().filter(|(_, waiting)| **waiting == item);
@@ -250,7 +250,7 @@ impl State {
                 Ok(())
             }
             Op::Put { object, part: Part::Whole, .. } => {
-                let text = "a whole object names the version it is made of";
+                let text = "a whole-object write must specify the revision it is based on";
                 Err(Refusal::Misplaced(format!("{}: {text}", object.key())))
             }
             Op::Delete { key, uid, grace_seconds } => {
@@ -362,13 +362,13 @@ impl State {
         self.store(value, writer)
     }
 
-    /// Sets the ranges of a new cluster, or adds the ranges of IPv6 to a cluster without.
+    /// Sets the ranges of a new cluster, or adds IPv6 ranges to a cluster that has none.
     fn configure(&mut self, config: ClusterConfig) -> Result<(), Refusal> {
         let adds_ipv6 = |before: &ClusterConfig| {
             *before == ClusterConfig { ipv6: None, ..config.clone() } && config.ipv6.is_some()
         };
         if self.view.config.as_deref().is_some_and(|before| !adds_ipv6(before)) {
-            return Err(Refusal::Misplaced("the cluster is configured already".into()));
+            return Err(Refusal::Misplaced("the cluster is already configured".into()));
         }
         self.view.config = Some(config.into());
         let nodes: Vec<Value> = self.view.list::<Node>(None).map(|(o, _)| o.value()).collect();
@@ -451,7 +451,7 @@ impl State {
         }
         let bound = |pod: &Pod| pod.spec.as_ref().is_some_and(|s| s.node_name.is_some());
         if live.is_terminating() || live.view::<Pod>().is_none_or(bound) {
-            let text = format!("{key} is bound already, terminating, or no pod");
+            let text = format!("{key} is already bound, is terminating, or is not a pod");
             return Err(Refusal::Misplaced(text));
         }
         Ok(live)
@@ -481,8 +481,8 @@ impl State {
         self.set(value)
     }
 
-    /// Stores an agent's report about a pod. Reports about another uid, about a pod of another node
-    /// or about a pod that is gone are late, and are ignored. A phase never moves back.
+    /// Stores an agent's report about a pod. Reports about another uid, a pod on another node or a
+    /// deleted pod are stale and are ignored. A phase never moves backward.
     fn observe(
         &mut self,
         node: &NodeName,
@@ -554,7 +554,7 @@ impl State {
         }
     }
 
-    /// Creates the Node object of a new node, with the pod range that it asks for if that is free.
+    /// Creates the Node object of a new node, with the pod CIDR that it requests if that is free.
     fn register_node(
         &mut self,
         node: &NodeName,

@@ -17,7 +17,7 @@ use super::{
 /// The severity of a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// An object that still has to be tidied up, which will happen.
+    /// An object that still has to be cleaned up, which will happen eventually.
     Untidy,
     /// A broken guarantee.
     Broken,
@@ -171,7 +171,7 @@ fn shared_uid(object: &Object, other: &Key) -> Violation {
 }
 
 fn index_differs() -> Violation {
-    let what = "an index differs from the objects it was made from".to_owned();
+    let what = "an index does not match the stored objects".to_owned();
     Violation { severity: Severity::Broken, key: None, what }
 }
 
@@ -268,7 +268,7 @@ fn check_pod(object: &Object, found: &mut Vec<Violation>) {
     let bound = pod.spec.as_ref().is_some_and(|s| s.node_name.is_some());
     let runs = pod.status.as_ref().is_some_and(|s| s.phase.as_deref() == Some("Running"));
     if runs && !bound {
-        found.push(broken(object, "runs on no node"));
+        found.push(broken(object, "is running but not bound to a node"));
     }
 }
 
@@ -282,7 +282,10 @@ fn check_origin(view: &View, key: &Key, origin: &Origin, found: &mut Vec<Violati
         found.push(Violation {
             severity: Severity::Untidy,
             key: Some(key.clone()),
-            what: format!("is in {}:{} and not in State", origin.file, origin.line),
+            what: format!(
+                "is defined in {}:{} but missing from the cluster state",
+                origin.file, origin.line
+            ),
         });
     }
 }

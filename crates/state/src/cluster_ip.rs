@@ -15,17 +15,17 @@ use super::{
     view::{ClusterConfig, View},
 };
 
-/// The number of addresses at the begin of a range that belong to well-known Services.
+/// The number of addresses at the start of a range that are reserved for well-known Services.
 const RESERVED: u64 = 16;
 
-/// Most addresses of a range that are used: offsets stay small numbers.
+/// Limits how many addresses of a range are used, so that offsets stay small.
 const HOST_BITS_MAX: u8 = 32;
 
-/// Gives a Service its missing ClusterIPs, and refuses those that another Service has or that the
-/// cluster does not have.
+/// Gives a Service its missing ClusterIPs, and rejects those that another Service has or that are
+/// outside the cluster's ranges.
 ///
-/// A cluster without IPv6 ignores and keeps the families that an author writes: its stored log has
-/// such Services, and must give the same State again.
+/// A cluster without IPv6 ignores but keeps the families that an author specifies: its stored Raft
+/// log has such Services, and must reproduce the same State.
 pub(super) fn put(
     view: &View,
     config: &ClusterConfig,
@@ -115,7 +115,7 @@ fn fixed(
     Ok(address)
 }
 
-/// The address that follows from the name, or the next free one.
+/// The address derived from the name, or the next free one.
 fn free(view: &View, range: Cidr<IpAddr>, key: &Key) -> Result<IpAddr, Refusal> {
     let base = range.base();
     let size = 1u64 << (base.width() - range.prefix()).min(HOST_BITS_MAX);
@@ -124,5 +124,5 @@ fn free(view: &View, range: Cidr<IpAddr>, key: &Key) -> Result<IpAddr, Refusal> 
     (0..usable)
         .map(|i| base.with_number(base.to_number() + u128::from(RESERVED + (start + i) % usable)))
         .find(|address| view.holder_of_address(*address).is_none())
-        .ok_or_else(|| Refusal::Exhausted(format!("{key}: no free ClusterIP is left")))
+        .ok_or_else(|| Refusal::Exhausted(format!("{key}: no free ClusterIP is available")))
 }

@@ -1,4 +1,4 @@
-//! The commands that the log can contain.
+//! The commands that the Raft log can contain.
 
 use kinds::CommitState;
 use model::{
@@ -11,15 +11,15 @@ use smol_str::SmolStr;
 
 use super::view::{ClusterConfig, Origin, main_source};
 
-/// The newest version of [`Entry`] that this binary reads. It refuses newer ones, since an old
+/// The newest version of [`Entry`] that this binary reads. It rejects newer ones, since an old
 /// replica must not guess their meaning.
 ///
-/// Version 3 has no new entries: its servers also read a log that is encrypted on their disk.
+/// Version 3 has no new entries: its servers can also read a Raft log that is encrypted on disk.
 /// Version 5 has none either ([`ROSTERS_SINCE`]).
 pub const LOG_VERSION: u16 = 5;
 
-/// The first version whose servers obey the rosters of witnesses (docs/adr/0039-fencing.md). An
-/// older server must not lead once a roster exists, and stops at an entry of this version.
+/// The first version whose servers honor witness rosters (docs/adr/0039-fencing.md). An older
+/// server must not lead once a roster exists, and stops at an entry of this version.
 pub const ROSTERS_SINCE: u16 = 5;
 
 /// The version of all entries that use nothing newer.
@@ -31,17 +31,17 @@ pub(super) const MERGED_SINCE: u16 = 2;
 /// The first version in whose entries no object of a built-in kind is merged when it is applied.
 pub(super) const FINAL_SINCE: u16 = 4;
 
-/// Most bytes of one log entry. A larger commit is sent in parts, which become visible together.
-/// With 1 MiB, an entry takes less than a heartbeat interval on a 100 Mbit/s link, and the memory
-/// of a follower is limited.
+/// Maximum bytes of one log entry. A larger commit is sent in parts, which become visible together.
+/// At 1 MiB, an entry takes less than a heartbeat interval on a 100 Mbit/s link, and a follower's
+/// memory use is bounded.
 pub const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 /// One log entry: commands of one proposer, applied in order, each completely or not at all.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Entry {
-    /// The version by whose rules the entry is applied. The proposer uses no newer one than all
-    /// servers read.
+    /// The version whose rules apply to the entry. The proposer never uses a version that some
+    /// server cannot read.
     pub version: u16,
     /// Random bits from the proposer. An entry whose id was applied before returns its old outcomes
     /// and is not applied again. New uids are computed from the id.
@@ -97,10 +97,10 @@ pub enum Command {
         labels: Labels,
         /// The complete `status`.
         status: Value,
-        /// The pod range that a new Node asks for; if it is taken, the Node gets another one.
+        /// The pod CIDR that a new Node requests; if it is taken, the Node gets another one.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         pod_range: String,
-        /// The Node object of a new node, as the proposer has made it.
+        /// The Node object of a new node, as the proposer built it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         merged: Option<Object>,
     },
@@ -163,8 +163,8 @@ pub struct Adopt {
     pub source: SmolStr,
     /// The commit that becomes the head.
     pub commit: CommitId,
-    /// The head of the source from which the difference was computed; the command is refused when
-    /// the source has another head by now.
+    /// The source's head from which the diff was computed; the command is rejected if the head has
+    /// changed since.
     pub base: Option<CommitId>,
     /// The object that stores the commit's status: the `Commit` object, with the state `Admitted`.
     /// In older logs, for another source than the main one, its `GitSource`.
@@ -195,7 +195,8 @@ pub struct Adopt {
 pub struct MergeResult {
     /// The merged `Commit` object, with the first part.
     pub record: Option<(Object, Base)>,
-    /// The reasons why objects cannot change as the commit says; these are not among the upserts.
+    /// The reasons why objects cannot be changed as the commit specifies; these objects are not
+    /// among the upserts.
     pub problems: Vec<Problem>,
 }
 
@@ -227,8 +228,7 @@ pub struct Base {
 }
 
 impl DesiredObject {
-    /// The object in the form in which State stores it: with its commit and its place in
-    /// annotations.
+    /// The object as State stores it: with its commit and file location in annotations.
     pub fn stored(&self) -> Value {
         let mut value = self.object.value();
         let annotations = &mut value["metadata"]["annotations"];
@@ -281,19 +281,20 @@ pub enum Op {
         /// The part to replace.
         part: Part,
     },
-    /// Deletes an object: at once, or after the grace period (pods on a node) or the finalizers.
+    /// Deletes an object: immediately, or after the grace period (pods on a node) or the
+    /// finalizers.
     Delete {
         /// The object.
         key: Key,
         /// The uid of the object; empty for any object with this key.
         uid: String,
         /// Seconds that a pod gets to stop; `None` means its own `terminationGracePeriodSeconds`.
-        /// With 0 the pod is removed at once.
+        /// With 0 the pod is removed immediately.
         grace_seconds: Option<i64>,
     },
     /// Records an event for users; a repetition of the event raises its count.
     Event(NewEvent),
-    /// Refuses the command, in place of a put whose object the proposer could not merge.
+    /// Rejects the command, in place of a put whose object the proposer could not merge.
     Refuse(Refusal),
 }
 
@@ -336,8 +337,8 @@ pub struct Notice {
     pub to: String,
     /// The commit.
     pub commit: CommitName,
-    /// The number of the commit's note in the outbox for which this notice is sent; a repeated
-    /// notice has the same number.
+    /// The outbox number of the commit's note for which this notification is sent; a repeated
+    /// notification has the same number.
     #[serde(alias = "revision")]
     pub note: u64,
     /// The state of the commit.
@@ -346,7 +347,7 @@ pub struct Notice {
     pub reason: String,
     /// One sentence.
     pub message: String,
-    /// The time of this state; an old notice is no longer sent.
+    /// The time of this state; an old notification is no longer sent.
     pub at: Timestamp,
 }
 
@@ -356,11 +357,11 @@ pub struct Notice {
 pub enum Outcome {
     /// The command was applied; State is at this revision.
     Done(Revision),
-    /// The command was refused, and nothing was changed.
+    /// The command was rejected, and nothing was changed.
     Refused(Refusal),
 }
 
-/// The reason why a command was refused.
+/// The reason why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "camelCase")]
 pub enum Refusal {
@@ -384,11 +385,11 @@ pub enum Refusal {
     /// The object is not valid, or the command changes an immutable field.
     #[error("{}", problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Invalid {
-        /// The mistakes.
+        /// The validation errors.
         problems: Vec<Problem>,
     },
     /// An object was changed after the proposer merged it. Nothing of the entry was applied.
-    #[error("{key} was changed at the same time; please try again")]
+    #[error("{key} was modified concurrently; please try again")]
     Outdated {
         /// The object.
         key: Key,
@@ -396,7 +397,7 @@ pub enum Refusal {
         revision: Revision,
     },
     /// Another commit became the head in the meantime.
-    #[error("the head is {found:?} by now")]
+    #[error("the applied commit has changed to {found:?}")]
     HeadMoved {
         /// The present head.
         found: Option<CommitId>,
@@ -404,13 +405,13 @@ pub enum Refusal {
     /// A range has no free address or port left.
     #[error("{0}")]
     Exhausted(String),
-    /// The command does not fit the present state.
+    /// The command is not valid in the current state.
     #[error("{0}")]
     Misplaced(String),
 }
 
 impl Refusal {
-    /// The refusal of one field.
+    /// The rejection of one field.
     pub(super) fn of_field(field: &str, message: String) -> Self {
         let problems = vec![Problem { field: field.into(), message, ..Problem::default() }];
         Self::Invalid { problems }

@@ -1,4 +1,4 @@
-//! Makes the entry for commands: the proposer merges their objects with those of its View, so that
+//! Builds the entry for commands: the proposer merges their objects with those of its View, so that
 //! servers of all releases store the same bytes.
 
 use k8s_openapi::api::core::v1::Node;
@@ -16,8 +16,8 @@ use super::{
     view::{View, is_hook},
 };
 
-/// Most times that an entry is merged in vain. The next one is merged where it is applied, so that
-/// writers of one object cannot keep each other out for ever.
+/// Maximum times that a merged entry can turn out to be outdated. The next attempt is merged at
+/// apply time, so that concurrent writers of one object cannot starve each other.
 const OUTDATED_MAX: u32 = 8;
 
 /// The commands of one entry, before their objects are merged.
@@ -34,7 +34,7 @@ impl Draft {
         Self { commands, outdated: 0 }
     }
 
-    /// The entry to propose, for servers that all read the version `format` of the log.
+    /// The entry to propose, for servers that all read Raft log version `format`.
     pub fn entry(&self, view: &View, id: RequestId, at: Timestamp, format: u16) -> Entry {
         let commands = self.commands.iter().cloned();
         let version = match format {
@@ -108,7 +108,7 @@ impl Merger<'_> {
             merged.record = self.record(&adopt.record).ok();
         }
         adopt.upserts.retain_mut(|desired| match self.desired(desired) {
-            // That another source holds the object is the reason to tell, and `apply` tells it.
+            // The error to report is that another source owns the object, and `apply` reports it.
             Err(_) if self.view.claimed(desired).is_some() => true,
             Err(Refusal::Invalid { problems }) if self.is_final => {
                 let problems = problems.into_iter().map(|problem| desired.origin.locate(problem));

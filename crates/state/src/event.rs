@@ -23,7 +23,7 @@ fn namespace(new: &NewEvent) -> &str {
     if new.regarding.namespace.is_empty() { "default" } else { &new.regarding.namespace }
 }
 
-/// The event after one more repetition at `at`, as it is stored: no type of a release has a say.
+/// The event after one more occurrence at `at`, in stored form, independent of any release's types.
 pub(super) fn count(before: Option<&Object>, new: &NewEvent, at: Timestamp) -> Value {
     if let Some(before) = before {
         let mut value = before.value();

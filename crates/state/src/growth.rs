@@ -1,7 +1,7 @@
-//! How much commands add to State, and how large it may become.
+//! How much commands add to State, and how large it is allowed to become.
 //!
-//! Whoever proposes an entry asks first. `apply` never refuses for the size: what is in the log
-//! counts on every server, whatever its settings are.
+//! The proposer of an entry checks the quota first. `apply` never rejects an entry for its size: an
+//! entry in the Raft log is applied on every server, regardless of that server's settings.
 
 use model::Key;
 
@@ -10,36 +10,36 @@ use super::{
     view::View,
 };
 
-/// Bytes by which State may exceed its quota for what the cluster needs to go on: pods that replace
-/// others, their status, the records of commits.
-const UPKEEP_BYTES: u64 = 128 << 20;
+/// Bytes by which State may exceed its quota so that the cluster keeps running: for replacement
+/// pods, their status, and commit records.
+const HEADROOM_BYTES: u64 = 128 << 20;
 
 /// The approximate size of an event.
 const EVENT_BYTES: i64 = 700;
 
-/// An object that is there may grow by so many bytes past the quota: a count with one more digit
-/// must not end the work of a controller.
+/// An existing object may grow by this many bytes past the quota: a count with one more digit must
+/// not block a controller.
 const SMALL_BYTES: i64 = 1024;
 
-/// What an entry is written for.
+/// The purpose of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Somebody wants to store something.
+    /// A client stores new content.
     Content,
-    /// The cluster does its work with what is stored.
+    /// The cluster maintains content that is already stored.
     Upkeep,
 }
 
-/// How large State may become.
+/// The size limit of State.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quota {
-    /// Most bytes that State may have and still take new content.
+    /// Maximum bytes that State can have and still accept new content.
     pub bytes: u64,
 }
 
 impl Quota {
-    /// The quota of a cluster without a setting. A snapshot has at most 1 GiB: this leaves room for
-    /// the upkeep, and for everything that a snapshot has besides objects.
+    /// The default quota. A snapshot is at most 1 GiB: this leaves space for upkeep, and for
+    /// everything in a snapshot besides objects.
     pub const MEBIBYTES: u32 = 768;
 
     /// A quota in MiB.
@@ -47,9 +47,10 @@ impl Quota {
         Self { bytes: u64::from(mebibytes) << 20 }
     }
 
-    /// The reason why commands must not be proposed, for the one who wants them.
+    /// The reason why commands must not be proposed, worded for the requester.
     pub fn refusal(&self, view: &View, commands: &[Command], purpose: Purpose) -> Option<String> {
-        // Nearly every entry: it cannot add more than it has bytes, with fields that State sets.
+        // The common case: an entry cannot add more than its own size plus the fields that State
+        // sets.
         if view.bytes() + 2 * (ENTRY_BYTES_MAX as u64) < self.bytes {
             return None;
         }
@@ -60,14 +61,14 @@ impl Quota {
         let is_small = !growth.creates && growth.bytes <= SMALL_BYTES;
         let limit = match (purpose, is_small) {
             (Purpose::Content, false) => self.bytes,
-            (Purpose::Content, true) | (Purpose::Upkeep, false) => self.bytes + UPKEEP_BYTES,
+            (Purpose::Content, true) | (Purpose::Upkeep, false) => self.bytes + HEADROOM_BYTES,
             (Purpose::Upkeep, true) => return None,
         };
         self.excess(view, growth.bytes, limit)
     }
 
-    /// The reason why a commit must not be taken that has these objects and deletes those.
-    pub fn refusal_of_commit(
+    /// The reason why a commit with these objects and deletions must be rejected.
+    pub fn commit_rejection(
         &self,
         view: &View,
         wanted: &[DesiredObject],
@@ -80,15 +81,15 @@ impl Quota {
         let is_over = growth > 0 && view.bytes() + growth.unsigned_abs() > limit;
         is_over.then(|| {
             format!(
-                "the cluster stores {} MiB of objects, and its quota is {} MiB \
-                 (raft.stateMebibytesMax): delete what is not needed any more",
+                "the cluster stores {} MiB of objects, and its storage quota is {} MiB (raft.stateMebibytesMax); \
+                 delete unneeded objects",
                 view.bytes() >> 20,
                 self.bytes >> 20
             )
         })
     }
 
-    /// The commands without their events, when State has reached its quota: events come in any
+    /// The commands without their events, when State has reached its quota: events are unbounded in
     /// number, and nothing depends on them.
     pub fn without_events(&self, view: &View, mut commands: Vec<Command>) -> Vec<Command> {
         if view.bytes() >= self.bytes {
@@ -126,12 +127,12 @@ fn growth(view: &View, command: &Command) -> Growth {
             Growth { bytes: bytes.sum(), creates }
         }
         Command::Adopt(adopt) => growth_of_commit(view, &adopt.upserts, &adopt.deletes),
-        // These change what is there, or add a few bytes for each node and commit.
+        // These modify existing objects, or add a few bytes for each node and commit.
         _ => Growth::default(),
     }
 }
 
-/// A commit's objects lack the status and the other fields that the stored ones have.
+/// A commit's objects do not have the status and the other fields that stored objects have.
 fn growth_of_commit(view: &View, wanted: &[DesiredObject], deletes: &[Key]) -> Growth {
     let added = wanted
         .iter()
@@ -195,7 +196,7 @@ mod tests {
         assert!(state.view().bytes() < 2 << 10, "{}", state.view().bytes());
     }
 
-    /// What must not happen: a cluster that is full cannot be emptied, or cannot replace a pod.
+    /// A full cluster must still be able to delete objects and replace pods.
     #[test]
     fn full_state_rejects_growth_but_allows_shrinking_and_deletion() {
         let state = stored(&[("a", 700), ("b", 700)]);

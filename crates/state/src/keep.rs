@@ -26,7 +26,7 @@ impl State {
         }
         let mut value = kinds::renamed_pod(&live, &keep.name);
         let mut status = keep.status;
-        // The pod is scheduled now; the server's other conditions start anew.
+        // The pod is now scheduled; the server's other conditions are reset.
         keep_scheduled(&mut status, &Value::Null, context);
         value["metadata"]["uid"] = keep.survivor.into();
         value["spec"]["nodeName"] = keep.node.as_str().into();

@@ -1,13 +1,13 @@
-//! The state of the cluster: every object, the commits from which the objects come, and the items
-//! that must still leave the cluster.
+//! The cluster state: every object, the commits that the objects come from, and the items that must
+//! still be sent out of the cluster.
 //!
-//! In: [`Entry`]s from the log, in order. Out: [`Outcome`]s for the proposers and, after each
-//! entry, a [`View`] for all readers. `raft` drives [`State::apply`]; controllers, the API and the
-//! report read Views.
+//! Input: [`Entry`]s from the Raft log, in order. Output: [`Outcome`]s for the proposers and, after
+//! each entry, a [`View`] for all readers. `raft` drives [`State::apply`]; controllers, the API and
+//! the report read Views.
 //!
-//! Never here: clocks, randomness, I/O, decisions of controllers. The same entries give the same
-//! State, byte for byte, on every replica: an entry contains its own time and its own random bits.
-//! A command that does not fit is refused with a reason and never panics, because it is in every
+//! This crate has no clocks, randomness, I/O or controller decisions. The same entries give the
+//! same State, byte for byte, on every replica: an entry contains its own time and its own random
+//! bits. An invalid command is rejected with a reason and never panics, because it is in every
 //! replica's log.
 
 mod adopt;

@@ -1,9 +1,9 @@
-//! Makes the value of an object that is written: what the writer wants, together with the fields
-//! that it may not set.
+//! Builds the value of a written object: the writer's fields, together with the fields that the
+//! writer is not allowed to set.
 //!
 //! The result depends on the kinds of this release: their defaults, and the fields of their types.
-//! So the proposer of an entry merges its objects ([`Draft`](super::Draft)). Applying merges only
-//! objects of custom kinds, which have neither, and those of entries before version 4.
+//! The proposer of an entry therefore merges its objects ([`Draft`](super::Draft)). Applying merges
+//! only custom resources, which have neither, and the objects of entries before version 4.
 
 use k8s_openapi::api::{batch::v1::Job, core::v1::Namespace};
 use model::{Key, Labels, NodeName, Object, Problem, Revision, fnv1a};
@@ -49,7 +49,7 @@ pub(super) fn is_built_in(key: &Key) -> bool {
     kinds::lookup(&key.kind).is_some()
 }
 
-/// The value that the first report of a node asks for.
+/// The value requested by the first report of a node.
 pub(super) fn new_node(node: &NodeName, labels: &Labels, status: &Value) -> Value {
     json!({
         "apiVersion": "v1", "kind": "Node", "spec": {}, "status": status,
@@ -57,8 +57,8 @@ pub(super) fn new_node(node: &NodeName, labels: &Labels, status: &Value) -> Valu
     })
 }
 
-/// The value that a commit asks for. The number of replicas was set while the object ran, unless
-/// the file has it.
+/// The value requested by a commit. The replica count comes from the live object, unless the
+/// manifest sets it.
 pub(super) fn wanted(desired: &DesiredObject, live: Option<&Object>) -> Value {
     let mut value = desired.stored();
     if let Some(live) = live.filter(|_| desired.origin.open) {
@@ -72,8 +72,8 @@ pub(super) fn revision_of(live: Option<&Object>) -> Revision {
     live.map(Object::revision).unwrap_or_default()
 }
 
-/// As [`merge`], without the status of `live`, which [`with_status`] adds again: the status of a
-/// node takes many times the place of the rest.
+/// As [`merge`], without the status of `live`, which [`with_status`] adds back: a node's status is
+/// many times larger than the rest.
 pub(super) fn merge_for_entry(
     view: &View,
     key: &Key,
@@ -142,7 +142,7 @@ pub(super) fn parsed(value: &Value, key: &Key) -> Result<Object, Refusal> {
 }
 
 pub(super) fn shapeless(key: &Key) -> Refusal {
-    Refusal::Misplaced(format!("{key} does not decode as its kind"))
+    Refusal::Misplaced(format!("{key} cannot be decoded as its kind"))
 }
 
 fn invalid(errors: &[kinds::FieldError]) -> Refusal {

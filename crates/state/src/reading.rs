@@ -1,4 +1,4 @@
-//! Decides which entries of the log this binary can read, and which unreadable entries it must not
+//! Decides which Raft log entries this binary can read, and which unreadable entries it must not
 //! skip.
 
 use serde::Deserialize;
@@ -13,7 +13,7 @@ const UNKNOWN: &str = "unknown variant";
 pub enum Unreadable {
     /// A later release wrote the bytes, and other servers have applied them. A server that skips
     /// them has a different State from then on, and all servers lose them when it leads.
-    #[error("written by a newer mainstay: update this server; nothing is lost ({0})")]
+    #[error("written by a newer mainstay release; upgrade this server; no data is lost ({0})")]
     Newer(String),
     /// No release can read the bytes (for example, an object is nested too deeply). All servers
     /// skip them, and their States stay equal.
@@ -38,7 +38,7 @@ pub(super) fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Unreada
     let anywhere = || serde_json::from_slice(bytes).map_or(0, |Version { version }| version);
     let version = leading_version(bytes).unwrap_or_else(anywhere);
     if version > LOG_VERSION {
-        let text = format!("it has version {version}, this server reads up to {LOG_VERSION}");
+        let text = format!("it has version {version}, but this server reads up to {LOG_VERSION}");
         return Err(Unreadable::Newer(text));
     }
     serde_json::from_slice(bytes).map_err(|error| match error.to_string() {
@@ -76,7 +76,7 @@ mod tests {
         Entry::read(entry.to_string().as_bytes()).unwrap_err()
     }
 
-    /// What must not happen: a server skips entries that other servers have applied.
+    /// A server must not skip entries that other servers have applied.
     #[test]
     fn entries_of_a_newer_release_are_distinguished_from_malformed_ones() {
         Entry::read(entry(&json!([{ "done": 7 }])).to_string().as_bytes()).unwrap();
@@ -90,7 +90,7 @@ mod tests {
         for newer in newer {
             let why = refused(&newer);
             assert!(matches!(why, Unreadable::Newer(_)), "{why}");
-            assert!(why.to_string().contains("update this server; nothing is lost"), "{why}");
+            assert!(why.to_string().contains("upgrade this server; no data is lost"), "{why}");
         }
         let leading = format!(r#"{{"version":{},"commands":7}}"#, LOG_VERSION + 1);
         assert!(matches!(Entry::read(leading.as_bytes()), Err(Unreadable::Newer(_))));

@@ -1,5 +1,5 @@
-//! The State of a cluster that goes on from an older State: from a backup, or from a log that lost
-//! its last entries.
+//! The State of a cluster that resumes from an older State: from a backup, or from a Raft log that
+//! lost its last entries.
 
 use model::{Revision, Timestamp};
 
@@ -8,15 +8,15 @@ use super::{
     view::{ClusterConfig, View},
 };
 
-/// Least distance of the new revisions from the old ones, for a machine whose clock went back.
+/// Minimum gap between the old and the new revisions, for a host whose clock went backward.
 const AHEAD: u64 = 1_000_000_000;
 
 impl State {
-    /// The State of a new cluster that goes on from `view`.
+    /// The State of a new cluster that resumes from `view`.
     ///
-    /// Agents and clients may know later revisions than `view` has, with other content. So the new
-    /// cluster has another id, by which agents notice it, and its revisions begin above all that
-    /// the earlier one can have had: a watch from any of those gets 410.
+    /// Agents and clients may have seen later revisions than `view` has, with different content.
+    /// The new cluster therefore has a different id, by which agents detect it, and its revisions
+    /// start above any that the previous one can have had: a watch from any of those gets 410.
     pub fn resumed(view: &View, cluster_id: &str, at: Timestamp) -> Self {
         let mut view = view.clone();
         view.revision = revision_after(view.revision, at);
@@ -26,7 +26,7 @@ impl State {
             let cluster_id = cluster_id.to_owned();
             view.config = Some(ClusterConfig { cluster_id, ..(*config).clone() }.into());
         }
-        // Receivers drop a notice whose number they know.
+        // Receivers drop a notification whose number they have already seen.
         let outbox_next = view.revision.0;
         Self { cooled: DropMark::at(view.revision), view, outbox_next, ..Self::default() }
     }
@@ -39,9 +39,9 @@ impl View {
     }
 }
 
-/// The first revision of a cluster that begins at `at`: the microseconds since 1970. No cluster
-/// changes a million objects a second for its whole life, so its own revisions stay below the
-/// clock, and those of a cluster that goes on later are higher.
+/// The first revision of a cluster that starts at `at`: the microseconds since 1970. No cluster
+/// changes a million objects per second for its whole life, so its revisions stay below the clock,
+/// and those of a cluster that resumes later are higher.
 fn revision_after(before: Revision, at: Timestamp) -> Revision {
     let clock = u64::try_from(at.0).unwrap_or_default().saturating_mul(1000);
     Revision(clock.max(before.0.saturating_add(AHEAD)))
@@ -82,8 +82,8 @@ mod tests {
         state
     }
 
-    /// Must not happen: a client waits for changes from a revision that has other content now, or
-    /// an agent takes the new cluster for the old one.
+    /// A client must not watch from a revision that now has different content, and an agent must
+    /// not mistake the new cluster for the old one.
     #[test]
     fn restore_changes_the_cluster_id_and_expires_all_earlier_revisions() {
         let mut before = cluster();
@@ -116,8 +116,7 @@ mod tests {
         assert_eq!(back.view().revision().0, first.view().revision().0 + AHEAD);
     }
 
-    /// Must not happen: a new notice or note gets the number of an old one, which is then taken for
-    /// the same.
+    /// A new notification or note must not reuse the number of an old one and be mistaken for it.
     #[test]
     fn restore_keeps_the_outbox_and_does_not_reuse_its_ids() {
         let mut before = cluster();

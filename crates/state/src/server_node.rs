@@ -1,13 +1,13 @@
-//! The nodes of machines with a server and no agent. Clients of Kubernetes expect them among the
-//! nodes. They never run pods, and only these clients count them.
+//! The nodes of hosts with a server and no agent. Kubernetes clients expect them among the nodes.
+//! They never run pods, and only these clients count them.
 
 use k8s_openapi::api::core::v1::Node;
 use model::Object;
 
 use super::View;
 
-/// The condition of a node whose machine has no agent. It is in the status, which an agent replaces
-/// as a whole. Only its presence counts: its value changes when the server is silent.
+/// The condition of a node that has no agent. It is in the status, which an agent replaces as a
+/// whole. Only its presence matters: its value changes when the server is unreachable.
 pub const NO_AGENT: &str = "NoAgent";
 
 /// Whether the node has an agent that runs pods, or is expected to get one.
@@ -17,7 +17,7 @@ pub fn has_agent(node: &Node) -> bool {
 }
 
 impl View {
-    /// The nodes that run pods: all but those of machines with a server and no agent.
+    /// The nodes that run pods: all except server-only nodes.
     pub fn agent_nodes(&self) -> impl Iterator<Item = (&Object, &Node)> {
         self.list::<Node>(None).filter(|(_, node)| has_agent(node))
     }

@@ -43,7 +43,7 @@ struct Snapshot {
 }
 
 /// The end of a snapshot's first line.
-const OBJECTS_BEGIN: &str = r#","objects":["#;
+const OBJECTS_PREFIX: &str = r#","objects":["#;
 /// A snapshot's last line.
 const OBJECTS_END: &str = "\n]}";
 
@@ -55,12 +55,13 @@ struct OneLine<'a> {
 }
 
 impl Snapshot {
-    /// Reads a snapshot, and its objects as text: to decode them is most of a server's start.
+    /// Reads a snapshot, leaving its objects as text: decoding them is most of a server's startup
+    /// time.
     fn read(bytes: &[u8]) -> Result<(Self, Vec<&str>), String> {
         let fields = |bytes: &[u8]| reading::read::<Self>(bytes).map_err(|e| e.to_string());
         let text = str::from_utf8(bytes).ok().and_then(|text| text.strip_suffix(OBJECTS_END));
         if let Some(mut lines) = text.map(|text| text.split('\n'))
-            && let Some(first) = lines.next().and_then(|line| line.strip_suffix(OBJECTS_BEGIN))
+            && let Some(first) = lines.next().and_then(|line| line.strip_suffix(OBJECTS_PREFIX))
         {
             let snapshot = fields(format!("{first}}}").as_bytes())?;
             let objects = lines.map(|line| line.strip_suffix(',').unwrap_or(line));
@@ -72,7 +73,7 @@ impl Snapshot {
     }
 }
 
-/// An object of a snapshot with all that State must decode of it: most of the work of a start, and
+/// A snapshot object with everything that State must decode of it: most of the startup work, and
 /// independent of the other objects.
 #[derive(Debug)]
 pub struct SnapshotObject {
@@ -115,12 +116,11 @@ impl State {
         // A buffer that grows by doubling would need three times the memory for a moment.
         let room = usize::try_from(view.bytes()).unwrap_or_default() + 2 * view.len();
         let mut bytes = Vec::with_capacity(room);
-        serde_json::to_writer(&mut bytes, &snapshot).unwrap_or_else(|e| {
-            panic!("a snapshot holds only values that serialize, and yet: {e}")
-        });
+        serde_json::to_writer(&mut bytes, &snapshot)
+            .unwrap_or_else(|e| panic!("cannot serialize the snapshot: {e}"));
         // The closing brace.
         bytes.pop();
-        bytes.extend_from_slice(OBJECTS_BEGIN.as_bytes());
+        bytes.extend_from_slice(OBJECTS_PREFIX.as_bytes());
         for (number, object) in view.objects().enumerate() {
             bytes.extend_from_slice(if number == 0 { b"\n" } else { b",\n" });
             bytes.extend_from_slice(object.bytes());
@@ -213,7 +213,7 @@ mod tests {
         }
     }
 
-    /// What must not happen: a part of a snapshot is taken for a State with fewer objects.
+    /// A truncated snapshot must not be mistaken for a State with fewer objects.
     #[test]
     fn truncated_snapshot_is_rejected() {
         let whole = with_maps(3).to_snapshot();

@@ -1,5 +1,5 @@
-//! The guarantees of `apply`: a command is applied whole or not at all, with the same result on
-//! every replica, and refused with a reason, never with a panic.
+//! The guarantees of `apply`: a command is applied atomically, with the same result on every
+//! replica, and is rejected with a reason, never with a panic.
 
 mod draft;
 
@@ -60,7 +60,7 @@ impl Bench {
     fn run(&mut self, command: Command) -> Outcome {
         self.requests += 1;
         let id = RequestId(self.requests);
-        // What an entry does to State never depends on who merges its objects.
+        // An entry's effect on State never depends on where its objects are merged.
         let mut other = self.state.clone();
         let merged = Draft::new(vec![command.clone()]).entry(other.view(), id, AT, LOG_VERSION);
         let same = other.apply(merged).remove(0);
@@ -193,7 +193,10 @@ fn whole_object_put_equals_a_merge_and_requires_the_current_revision() {
             let refused = bench.refused(op(Expect::At(live.revision())));
             assert!(refused.contains("the object has been modified"), "{refused}");
             let refused = bench.refused(op(Expect::Any));
-            assert_eq!(refused, "Service shop/web: a whole object names the version it is made of");
+            assert_eq!(
+                refused,
+                "Service shop/web: a whole-object write must specify the revision it is based on"
+            );
         }
         bench.stored(wanted.key()).clone()
     };
@@ -216,7 +219,7 @@ fn an_entry_of_a_later_version_is_refused() {
     entry.version = LOG_VERSION + 1;
     let outcome = State::default().apply(entry).remove(0);
     let Outcome::Refused(refusal) = outcome else { panic!("applied") };
-    assert!(refusal.to_string().contains("update it"));
+    assert!(refusal.to_string().contains("upgrade this server"));
 }
 
 #[test]
@@ -294,7 +297,7 @@ fn service_gets_one_cluster_ip_per_ip_family() {
         six IPv6 fd00:10:96::426e
         six-first IPv6,IPv4 fd00:10:96::87c4,10.98.184.53"#]]
     .assert_eq(&all.collect::<Vec<_>>().join("\n"));
-    // What runs is what its author wrote, although the cluster added to it.
+    // The live object matches what its author wrote, although the cluster added to it.
     let key = Key::of::<Service>("shop", "both");
     let wanted = json!({ "ipFamilyPolicy": "PreferDualStack", "ipFamilies": ["IPv4"] });
     let same = bench.state.view().kinds().adopt(bench.stored(&key), &service("both", wanted));
@@ -308,7 +311,7 @@ fn service_gets_one_cluster_ip_per_ip_family() {
     let taken = write(vec![put(&service("thief", taken), Expect::Any)]);
     assert!(bench.refused(taken).contains("already allocated to Service shop/fixed"));
 
-    // The policy alone gives the second address back, or asks for one.
+    // The policy alone releases or requests the second address.
     bench.put(&service("both", json!({ "ipFamilyPolicy": "SingleStack" })));
     bench.put(&service("old", json!({ "ipFamilyPolicy": "RequireDualStack" })));
     let count = |name| {
@@ -338,19 +341,19 @@ fn a_cluster_without_ipv6_ignores_families() {
     }
 }
 
-/// Nodes from before get the second range when the cluster does.
+/// Existing nodes get the second range when the cluster does.
 #[test]
 fn ipv6_ranges_can_be_added_to_a_cluster_only_once() {
     let mut bench = Bench::new();
     bench.node("n1");
     let other = ClusterConfig { node_port_min: 31000, ..with_ipv6() };
-    assert!(bench.refused(Command::Configure(other)).contains("configured already"));
+    assert!(bench.refused(Command::Configure(other)).contains("already configured"));
     bench.done(Command::Configure(with_ipv6()));
     bench.node("n2");
     let range = |name| bench.stored(&Key::of::<Node>("", name)).value()["spec"]["podCIDRs"].clone();
     assert_eq!(range("n1"), json!(["10.244.0.0/24", "fd00:10:244::af4:0/120"]));
     assert_eq!(range("n2"), json!(["10.244.1.0/24", "fd00:10:244::af4:100/120"]));
-    assert!(bench.refused(Command::Configure(with_ipv6())).contains("configured already"));
+    assert!(bench.refused(Command::Configure(with_ipv6())).contains("already configured"));
 }
 
 #[test]
@@ -448,10 +451,10 @@ fn a_pod_is_bound_once() {
     bench.node("n2");
     let (pod, uid) = bench.bound_pod("a");
     let again = Command::Bind { pod, uid, node: NodeName::new("n2") };
-    assert!(bench.refused(again).contains("bound already"));
+    assert!(bench.refused(again).contains("already bound"));
 }
 
-/// What must not happen: a pod that exists twice, or two pods with the same uid.
+/// A pod must not exist twice, and two pods must not have the same uid.
 #[test]
 fn surviving_pod_replaces_an_unscheduled_pod() {
     let mut bench = Bench::new();
@@ -607,7 +610,7 @@ fn the_parts_of_a_commit_become_visible_together() {
     assert_eq!(bench.stored(&key).annotation("mainstay.io/source"), Some("apps/web.yaml:1"));
 }
 
-/// Must not happen: a release with new defaults finds a change in every manifest.
+/// A release with new defaults must not find a change in every manifest.
 #[test]
 fn manifest_comparison_ignores_changed_defaults() {
     let mut bench = Bench::new();
@@ -622,7 +625,7 @@ fn manifest_comparison_ignores_changed_defaults() {
     assert!(known.has_same_manifest(&origin("new", "1:a")));
     assert!(known.has_same_manifest(&origin("old", "2:b")), "another way to hash manifests");
     assert!(!known.has_same_manifest(&origin("new", "1:b")));
-    // Of State from before the hash, only the digest is known.
+    // State from before the hash was added has only the digest.
     assert!(origin("old", "").has_same_manifest(&origin("old", "1:a")));
     assert!(!origin("old", "").has_same_manifest(&origin("new", "")));
 }
@@ -668,7 +671,7 @@ fn a_commit_made_against_another_head_or_in_the_wrong_order_is_refused() {
     let mut bench = Bench::new();
     bench.done(adopt('a', None, &[config_map("one", "1")], 0, 1));
     let late = adopt('b', None, &[config_map("one", "2")], 0, 1);
-    assert!(bench.refused(late).contains("the head is"));
+    assert!(bench.refused(late).contains("the applied commit has changed"));
     let second_part_first = adopt('b', Some('a'), &[config_map("one", "2")], 1, 2);
     assert!(bench.refused(second_part_first).contains("out of order"));
 }
@@ -701,8 +704,7 @@ fn state_round_trips_through_a_snapshot() {
     State::from_snapshot(b"{").unwrap_err();
 }
 
-/// What must not happen: the newest text of a note counts as written because an earlier text was
-/// written.
+/// The latest text of a note must not count as written just because an earlier text was.
 #[test]
 fn requeued_note_gets_a_new_outbox_id_but_a_revert_does_not() {
     let mut bench = Bench::new();
@@ -747,7 +749,7 @@ fn the_history_gives_every_change_after_a_revision() {
     }
     let view = bench.state.view();
     assert!(view.changes_since(Revision(3)).is_none());
-    // What must not happen: decoded views of thousands of unused objects stay in memory.
+    // Decoded views of thousands of unused objects must not stay in memory.
     let decoded = |object: &Option<Object>| object.as_ref().is_some_and(|o| !o.is_lean());
     let warm: Vec<_> = view.changes_since(Revision(8)).unwrap().map(|c| decoded(&c.new)).collect();
     assert!(warm.ends_with(&[true]) && warm.starts_with(&[false]), "the newest alone is decoded");

@@ -41,7 +41,7 @@ pub(super) const ORIGIN_BYTES: usize = 320;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterConfig {
-    /// The id of the cluster; drawn at random at its start.
+    /// The id of the cluster; generated randomly when it is created.
     pub cluster_id: String,
     /// First address of the range of ClusterIPs.
     pub service_base: Ipv4Addr,
@@ -194,8 +194,8 @@ pub(super) fn is_hook(object: &Object) -> bool {
 }
 
 impl Origin {
-    /// The place of the object: `apps/web.yaml:12`, or `team-a:web.yaml:12` for another source than
-    /// the main one.
+    /// The location of the object: `apps/web.yaml:12`, or `team-a:web.yaml:12` for a source other
+    /// than the main one.
     pub fn location(&self) -> String {
         match is_main_source(&self.source) {
             true => format!("{}:{}", self.file, self.line),
@@ -203,8 +203,8 @@ impl Origin {
         }
     }
 
-    /// Whether both come from the same manifest, so that no write is needed. Other defaults of
-    /// another release are no change: they would roll out every workload, and run Jobs again.
+    /// Whether both come from the same manifest, so that no write is needed. Different defaults in
+    /// another release are not a change: they would roll out every workload and rerun Jobs.
     pub fn has_same_manifest(&self, other: &Self) -> bool {
         let is_known = !self.manifest_hash.is_empty();
         self.digest == other.digest || is_known && self.manifest_hash == other.manifest_hash
@@ -216,22 +216,22 @@ impl Origin {
         Problem { file: self.file.clone(), line: self.line, message, ..problem }
     }
 
-    /// Adds to a problem with the object the kustomization that built the object.
+    /// Appends the kustomization that rendered the object to a message about it.
     pub fn explain(&self, message: &str) -> String {
         match &self.made_by {
-            Some(by) => format!("{message} (as {by} makes it)"),
+            Some(by) => format!("{message} (as rendered by {by})"),
             None => message.to_owned(),
         }
     }
 }
 
-/// The commit of a source that the cluster runs.
+/// The applied commit of a source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Head {
     /// The commit.
     pub commit: CommitId,
-    /// The time at which the commit was admitted.
+    /// The time at which the commit was applied.
     pub at: Timestamp,
     /// The revision at which the commit became visible.
     pub revision: Revision,
@@ -317,12 +317,12 @@ impl View {
         self.bytes + (self.origins.len() * ORIGIN_BYTES) as u64
     }
 
-    /// The commit that the cluster runs from the main source.
+    /// The applied commit of the main source.
     pub fn head(&self) -> Option<&Head> {
         self.head_of(MAIN_SOURCE)
     }
 
-    /// The commit that the cluster runs from a source.
+    /// The applied commit of a source.
     pub fn head_of(&self, source: &str) -> Option<&Head> {
         self.heads.get(source)
     }
@@ -371,8 +371,8 @@ impl View {
         self.origins.iter().map(|(key, origin)| (key, &**origin))
     }
 
-    /// The keys of objects that Git owns but that are gone or being deleted: the cluster restores
-    /// these objects.
+    /// The keys of objects that Git owns but that were deleted or are being deleted: the cluster
+    /// restores these objects.
     pub fn drifted(&self) -> impl Iterator<Item = &Key> {
         self.drifted.iter()
     }
@@ -418,7 +418,7 @@ impl View {
         self.origin(key).filter(|origin| origin.source == source)
     }
 
-    /// The problem of an object that another source has already and keeps.
+    /// The problem for an object that another source already owns and keeps.
     pub fn claimed(&self, desired: &DesiredObject) -> Option<Problem> {
         let Origin { source, file, line, .. } = &desired.origin;
         let key = desired.object.key();
@@ -434,8 +434,8 @@ impl View {
             return None;
         }
         let message = format!(
-            "{key} is held by the source {} already ({}): an object has one place; take it out of \
-             one of them",
+            "{key} is already managed by source {} ({}); an object can belong to only one source, so remove it \
+             from one of them",
             other.source,
             other.location()
         );
@@ -457,7 +457,7 @@ impl View {
 
     /// The time at which the same event was last recorded; `None` when it never was, or is no
     /// longer stored.
-    pub fn last_said(&self, event: &NewEvent) -> Option<Timestamp> {
+    pub fn last_recorded(&self, event: &NewEvent) -> Option<Timestamp> {
         let stored = self.objects.get(&event::key(event))?.view::<Event>()?;
         stored.last_timestamp.as_ref().map(Timestamp::from)
     }
@@ -589,9 +589,9 @@ impl View {
         })
     }
 
-    /// The waiting notices for a receiver, the oldest first, with the numbers of their outbox
+    /// The pending notifications for a receiver, oldest first, with the numbers of their outbox
     /// items.
-    pub fn due_notices<'a>(&'a self, to: &'a str) -> impl Iterator<Item = (u64, &'a Notice)> {
+    pub fn due_notifications<'a>(&'a self, to: &'a str) -> impl Iterator<Item = (u64, &'a Notice)> {
         self.outbox().filter_map(move |(id, item)| match item {
             OutboxItem::Notice(notice) if notice.to == to => Some((id, notice)),
             _ => None,

@@ -20,8 +20,8 @@ pub const FORWARD_PROTOCOLS: [&str; 2] = ["v4.channel.k8s.io", "v4.base64.channe
 /// The subprotocol of port-forward whose messages carry SPDY.
 pub const TUNNEL_PROTOCOL: &str = "SPDY/3.1+portforward.k8s.io";
 
-/// Most ports of one port-forward over channels: the number of a channel is a byte, and each port
-/// has two channels.
+/// Maximum number of ports in one port-forward over channels: the channel number is a byte, and
+/// each port has two channels.
 pub const PORTS_MAX: usize = 128;
 
 const STDIN: u8 = 0;
@@ -36,13 +36,13 @@ const CLOSE: u8 = 255;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The message is empty, so it has no channel.
-    #[error("a message without a channel")]
+    #[error("message has no channel")]
     Empty,
     /// Clients must not send on this channel.
-    #[error("channel {0} is not read")]
+    #[error("channel {0} does not accept input")]
     Channel(u8),
     /// The message is not base64, but the subprotocol needs base64.
-    #[error("a message that is not base64")]
+    #[error("message is not valid base64")]
     Base64,
 }
 

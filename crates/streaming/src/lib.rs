@@ -2,7 +2,7 @@
 //!
 //! In: received bytes, split at any point. Out: the messages in them, or the bytes to send. The
 //! agent's `streams` module sends and receives the bytes; this module never waits, and every buffer
-//! has a limit. Never here: acting on a message.
+//! has a limit. Not here: acting on a message.
 //!
 //! | used by | module |
 //! |---|---|

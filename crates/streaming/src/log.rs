@@ -14,7 +14,7 @@ pub struct Filter {
     pub timestamps: bool,
     /// The only output to show.
     pub only: Option<Source>,
-    /// Most bytes to show; the last line may be cut.
+    /// Maximum number of bytes to show; the last line may be cut.
     pub limit_bytes: Option<u64>,
 }
 

@@ -18,7 +18,7 @@ pub struct Command {
     pub tty: bool,
 }
 
-/// The mistake in a request for a command, in Kubernetes' words.
+/// An invalid command request, in Kubernetes' wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
     /// The client asks for no input and no output.
@@ -65,19 +65,19 @@ fn flag(name: &str, value: &str) -> Result<bool, CommandError> {
     }
 }
 
-/// The end of an exec or attach.
+/// The result of an exec or attach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamEnd {
-    /// The command ended with code 0, or the attached output ended.
+    /// The command exited with code 0, or the attached output ended.
     Success,
-    /// The command ended with another code.
+    /// The command exited with another code.
     Exit(i64),
-    /// The command could not be run, or its end is unknown.
+    /// The command could not be run, or its exit status is unknown.
     Failed(String),
 }
 
 impl StreamEnd {
-    /// The end as a Kubernetes `Status`, which the error channel carries since version 4 of the
+    /// The result as a Kubernetes `Status`, which the error channel carries since version 4 of the
     /// protocol.
     pub fn status(&self) -> Value {
         match self {
@@ -94,7 +94,7 @@ impl StreamEnd {
         }
     }
 
-    /// The end as a text, for older versions of the protocol; empty for a success.
+    /// The result as text, for older versions of the protocol; empty for a success.
     pub fn text(&self) -> String {
         match self {
             Self::Success => String::new(),

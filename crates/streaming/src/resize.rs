@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-/// Most bytes that are kept of an incomplete size; a size has about 30.
+/// Maximum number of bytes that are kept of an incomplete size; a size has about 30.
 const BYTES_MAX: usize = 1 << 10;
 
 /// The size of a terminal.
@@ -23,9 +23,8 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// Takes bytes; returns the newest complete size in them, because only the newest counts.
-    /// Invalid bytes are skipped: a terminal with the wrong size is better than a command that
-    /// ends.
+    /// Takes bytes; returns the newest complete size in them, because only the newest matters.
+    /// Invalid bytes are skipped: a terminal with the wrong size is better than an aborted command.
     pub fn receive(&mut self, bytes: &[u8]) -> Option<Size> {
         self.rest.extend_from_slice(bytes);
         let mut newest = None;

@@ -1,11 +1,11 @@
 #![expect(clippy::disallowed_methods, reason = "I/O: reads the failpoint, ends the process")]
-//! Ends the process when a task panics that a server or an agent cannot work without.
+//! Exits the process when a task that is critical to a server or agent panics.
 //!
-//! In: the long-running tasks and threads of `server`, `agent`, `raft`, `api` and `ingress`. Out:
-//! a log line and exit code 3, after which systemd starts the process again. Without this, a server
-//! would stay the leader without controllers, and look healthy.
+//! Covers the long-running tasks and threads of `server`, `agent`, `raft`, `api` and `ingress`. A
+//! panic produces a log line and exit code 3, after which systemd restarts the process. Otherwise a
+//! server would remain the leader without controllers and appear healthy.
 //!
-//! Never here: work for one request, connection or commit. Its input may be hostile, so its panic
+//! Not for work on a single request, connection or commit: its input may be hostile, so a panic
 //! fails only that work.
 
 use std::{any::type_name, future::poll_fn, sync::OnceLock};
@@ -15,7 +15,8 @@ use tokio::task::{JoinHandle, JoinSet};
 /// The exit code of an internal error.
 const EXIT_CODE: i32 = 3;
 
-/// Wraps a future so that its panic ends the process. The log names it after its function.
+/// Wraps a future so that a panic exits the process. The log identifies the task by its function
+/// name.
 pub fn critical<F: Future>(task: F) -> impl Future<Output = F::Output> {
     let path = type_name::<F>();
     let name = path.split(['<', '{']).next().unwrap_or(path).trim_end_matches(':');
@@ -24,7 +25,7 @@ pub fn critical<F: Future>(task: F) -> impl Future<Output = F::Output> {
     poll_fn(move |context| critical_thread(name, || task.as_mut().poll(context)))
 }
 
-/// Spawns a task whose panic ends the process.
+/// Spawns a task whose panic exits the process.
 pub fn spawn<F>(task: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send + 'static> + Send + 'static,
@@ -32,13 +33,13 @@ where
     tokio::spawn(critical(task))
 }
 
-/// Runs the body of a thread; its panic ends the process.
+/// Runs the body of a thread; a panic exits the process.
 pub fn critical_thread<T>(name: &'static str, body: impl FnOnce() -> T) -> T {
     let _guard = PanicGuard::new(name);
     body()
 }
 
-/// A set of tasks whose panic ends the process. Dropping it aborts them.
+/// A set of tasks whose panic exits the process. Dropping it aborts them.
 #[derive(Debug, Default)]
 pub struct CriticalTasks(JoinSet<()>);
 
@@ -59,13 +60,13 @@ impl CriticalTasks {
     }
 }
 
-/// Ends the process when a panic unwinds through its scope.
+/// Exits the process when a panic unwinds through its scope.
 struct PanicGuard {
     task: &'static str,
 }
 
 impl PanicGuard {
-    /// Panics at once when `MAINSTAY_FAILPOINT` is `panic:` and the name of the task.
+    /// Panics immediately if `MAINSTAY_FAILPOINT` is `panic:` followed by the name of the task.
     fn new(task: &'static str) -> Self {
         static FAILPOINT: OnceLock<Option<String>> = OnceLock::new();
         let guard = Self { task };

@@ -26,14 +26,14 @@ export const goBackTo = (commit) => rollback('Roll back to this commit', commit)
 const rollback = (label, revision) =>
   mayCall('post', 'rollback') &&
   button(label, {
-    text: 'Comparing the commits…',
+    text: 'Comparing commits…',
     async preview() {
       const report = await get(`mainstay/v1/rollback${query({ revision })}`);
       if (report.nothingToDo) return { text: `Nothing to roll back: ${report.nothingToDo}.` };
       const run = () => post(`mainstay/v1/rollback${query({ revision, head: report.commit })}`);
       if (!report.plan) return { text: `${report.notice}.`, run };
       return {
-        text: `This restores the files of ${short(report.target)}, by the commit “${report.subject}”.`,
+        text: `This restores the files of ${short(report.target)} in a new commit, “${report.subject}”.`,
         details: plan(report.plan),
         run: report.plan.problems.length ? undefined : run,
       };
@@ -44,7 +44,7 @@ const rollback = (label, revision) =>
 export const promote = (branch) =>
   mayCall('post', 'promote') &&
   button('Promote', {
-    text: `This merges ${branch} into the branch that the cluster follows.`,
+    text: `This merges ${branch} into the tracked branch.`,
     run: () => post(`mainstay/v1/promote${query({ revision: branch })}`),
   });
 
@@ -52,7 +52,7 @@ export const promote = (branch) =>
 export const approve = (commit) =>
   mayCall('post', 'approve') &&
   button('Approve', {
-    text: `This pushes an empty commit that lets ${short(commit)} through.`,
+    text: `This pushes an empty commit that approves ${short(commit)}.`,
     fields: [{ name: 'reason', label: 'Reason', required: true }],
     run: ({ reason }) => post(`mainstay/v1/approve${query({ revision: commit, reason })}`),
   });
@@ -61,7 +61,7 @@ export const approve = (commit) =>
 export const freeze = () =>
   mayCall('post', 'freeze') &&
   button('Freeze', {
-    text: 'This holds back every change until the time is over.',
+    text: 'This blocks all changes until the freeze expires.',
     fields: [
       {
         name: 'hours',
@@ -87,7 +87,7 @@ export const freeze = () =>
 export const thaw = (name) =>
   mayCall('post', 'freeze') &&
   button('Thaw', {
-    text: `This ends the freeze ${name}.`,
+    text: `This lifts the freeze ${name}.`,
     run: () => post('mainstay/v1/freeze', { name }),
   });
 
@@ -102,7 +102,7 @@ export function scale({ kind, namespace, name }, replicas) {
     fields: [
       {
         name: 'replicas',
-        label: 'Pods',
+        label: 'Replicas',
         type: 'number',
         value: String(replicas),
         min: '0',
@@ -158,7 +158,7 @@ async function ask(label, { preview, ...question }) {
 
 function outcome({ commit, unpushed }) {
   const link = commit && h('a', { href: hrefs.commit(commit), onclick: () => box.close() }, short(commit));
-  const end = unpushed ? ', which runs and is not pushed yet.' : '.';
+  const end = unpushed ? ' (applied, but not pushed yet).' : '.';
   return h('p', { role: 'status' }, 'Done', link ? [': commit ', link] : null, end);
 }
 

@@ -8,7 +8,7 @@ import { forgetToken, keepToken, token } from './server.js';
 /** The form, or the sentence of the server when it knows the user and refuses the request. */
 export function login() {
   const { status, message } = cluster.refusal;
-  const refused = status === 403 ? message : token() && 'The server does not take this token.';
+  const refused = status === 403 ? message : token() && 'The server rejected this token.';
   const submit = (event) => {
     event.preventDefault();
     keepToken(new FormData(event.target).get('token').trim());
@@ -23,11 +23,11 @@ export function login() {
     h(
       'p',
       { class: 'quiet' },
-      'Get one with ',
+      'Create a token with ',
       h('code', 'kubectl create token NAME'),
-      ', or open the page with ',
+      ', or run ',
       h('code', 'mainstay ui'),
-      ' as the user of your kubeconfig.',
+      ' to log in with your kubeconfig.',
     ),
     h('div', { class: 'buttons' }, h('button', { class: 'main' }, 'Log in')),
   );

@@ -172,7 +172,7 @@ function links() {
 function connection() {
   const line = document.getElementById('connection');
   if (!cluster.lostAt || !cluster.overview) {
-    draw(line, cluster.lostAt ? 'The server does not answer. Trying again…' : null);
+    draw(line, cluster.lostAt ? 'Cannot reach the server. Retrying…' : null);
     return;
   }
   // `mainstay ui`, which answers without TLS, goes on with another server by itself.
@@ -181,7 +181,7 @@ function connection() {
   const links = others.map(({ address }) => h('a', { href: `//${address}/ui/${location.hash}` }, address));
   draw(
     line,
-    `The server does not answer. This is how it was ${span(Date.now() - cluster.receivedAt)} ago. Trying again…`,
+    `Cannot reach the server. Last updated ${span(Date.now() - cluster.receivedAt)} ago. Retrying…`,
     links.length ? [' Other servers: ', links.flatMap((link) => [link, ' '])] : null,
   );
 }
@@ -201,13 +201,13 @@ async function whoami() {
   const name = await user().catch(() => null);
   draw(
     document.getElementById('user'),
-    h('span', { title: 'You' }, name),
+    h('span', { title: 'Current user' }, name),
     token() ? h('button', { type: 'button', onclick: leave }, 'Log out') : null,
     h(
       'button',
       {
         type: 'button',
-        'aria-label': 'Keys',
+        'aria-label': 'Keyboard shortcuts',
         onclick: () => document.getElementById('help').showModal(),
       },
       '?',

@@ -10,7 +10,7 @@ export function plan(report) {
     ...report.changed.map((line) => ({ sign: '~', line, fields: line.fields })),
     ...report.pruned.map((line) => ({ sign: '−', line })),
   ];
-  const looks = { '+': ['added', 'new'], '~': ['changed', 'changed'], '−': ['removed', 'deleted'] };
+  const looks = { '+': ['added', 'added'], '~': ['changed', 'changed'], '−': ['removed', 'deleted'] };
   const change = ({ path, old, new: next }) =>
     h('li', { key: path }, h('code', path), ' ', h('del', value(old)), ' → ', h('ins', value(next)));
   const one = ({ sign, line, fields = [] }) =>
@@ -32,16 +32,16 @@ export function plan(report) {
   }));
   const nowhere = (report.unplaced ?? []).map(({ object, pods: number, reason }) => ({
     key: `${object} ${reason}`,
-    cells: [object, `nowhere: ${reason}`, number],
+    cells: [object, `unschedulable: ${reason}`, number],
   }));
   return [
-    report.problems.length ? [h('p', 'The cluster would refuse it:'), problems(report.problems)] : null,
+    report.problems.length ? [h('p', 'The cluster would reject this commit:'), problems(report.problems)] : null,
     report.warnings.length ? problems(report.warnings, 'Warnings') : null,
     rows.length
       ? h('ul', { class: 'changes' }, rows.map(one))
       : report.problems.length
         ? null
-        : h('p', { class: 'empty' }, 'It changes no object.'),
+        : h('p', { class: 'empty' }, 'No object changes.'),
     pods.length || nowhere.length
       ? table({
           caption: 'New pods',
@@ -50,10 +50,10 @@ export function plan(report) {
         })
       : null,
     [
-      ['Pods that it replaces', report.restarts.filter((pod) => !deleted.has(pod))],
-      ['Pods that it deletes', [...deleted]],
-      ['Claims that are new and empty', report.emptyClaims ?? []],
-      ['Claims that stay with their data, without a StatefulSet', report.retainedClaims ?? []],
+      ['Replaced pods', report.restarts.filter((pod) => !deleted.has(pod))],
+      ['Deleted pods', [...deleted]],
+      ['New, empty PVCs', report.emptyClaims ?? []],
+      ['PVCs retained with their data, without a StatefulSet', report.retainedClaims ?? []],
     ].map(([what, names]) => (names.length ? h('p', `${what}: ${names.join(', ')}`) : null)),
   ];
 }

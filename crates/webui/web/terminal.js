@@ -77,7 +77,7 @@ export function connect(node, place, signal) {
     socket.onmessage = ({ data }) => show(JSON.parse(data), { node, past, rows, cursor, end });
     socket.onclose = () => {
       cursor.hidden = true;
-      end.textContent ||= 'The connection has ended.';
+      end.textContent ||= 'Connection closed.';
     };
     listen(node, keys, type, tell);
     new ResizeObserver(() => {
@@ -163,7 +163,7 @@ function show({ rows: changed, cursor: at, scrolled, end: reason }, { node, past
       cursor.style.setProperty('--column', at[0]);
     }
   }
-  if (reason) end.textContent = `The program has ended: ${reason}.`;
+  if (reason) end.textContent = `Session ended: ${reason}.`;
   if (atEnd) node.scrollTop = node.scrollHeight;
 }
 

@@ -1,4 +1,4 @@
-//! The cluster and the user of the subcommands that anybody may use, not only administrators.
+//! Selects the cluster and user for subcommands that do not require an administrator.
 
 use std::path::{Path, PathBuf};
 
@@ -11,13 +11,13 @@ use super::{
 };
 use crate::{cli::Error, pki, pki::CertifiedKey};
 
-/// Names a cluster and its user: by the cluster's folder, or by a kubeconfig.
+/// Selects a cluster and user, by cluster directory or by kubeconfig.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Access {
-    /// Folder of the cluster (endpoints.json and pki); ~/.mainstay when absent
+    /// Cluster directory (endpoints.json and pki). Defaults to ~/.mainstay
     #[arg(long, env = "MAINSTAY_DIR")]
     dir: Option<PathBuf>,
-    /// Kubeconfig of the user, instead of the cluster's folder
+    /// Kubeconfig to use instead of the cluster directory
     #[arg(long)]
     kubeconfig: Option<PathBuf>,
 }
@@ -40,7 +40,7 @@ fn of_kubeconfig(path: &Path) -> Result<Client, Error> {
     let named = |list: &str, part: &str, name: &Value| {
         let entries = config[list].as_array().into_iter().flatten();
         let mut fitting = entries.filter(|entry| entry["name"] == *name);
-        let missing = || wrong(format!("{list} has no {name}"));
+        let missing = || wrong(format!("{list} has no entry named {name}"));
         fitting.next().map(|entry| entry[part].clone()).ok_or_else(missing)
     };
     let context = named("contexts", "context", &config["current-context"])?;
@@ -62,16 +62,18 @@ fn of_kubeconfig(path: &Path) -> Result<Client, Error> {
         Login::File { tls, path: folder.join(path) }
     } else if user["exec"].is_object() {
         let config = serde_json::from_value(user["exec"].clone());
-        let config = config.map_err(|e| wrong(format!("the user's exec: {e}")))?;
+        let config = config.map_err(|e| wrong(format!("invalid user.exec: {e}")))?;
         Login::Program(Box::new(Program::new(config, folder, server, &ca)))
     } else {
-        let text = "the user has no certificate, no token and no program for the login".to_owned();
-        return Err(wrong(text).hint("`mainstay kubeconfig` makes one with a certificate"));
+        let text = "the user has no client certificate, token or exec credential plugin".to_owned();
+        return Err(
+            wrong(text).hint("run `mainstay kubeconfig` to create a kubeconfig with a certificate")
+        );
     };
     Client::new(server, login).map_err(wrong)
 }
 
-/// A part of a kubeconfig in PEM, which is in the file itself or in another one.
+/// Reads a PEM field of a kubeconfig, either inline or from a referenced file.
 fn pem(of: &Value, name: &str, folder: &Path) -> Result<Option<String>, String> {
     if let Some(data) = of[format!("{name}-data")].as_str() {
         let bytes = BASE64_STANDARD.decode(data).map_err(|e| format!("{name}-data: {e}"))?;
@@ -94,11 +96,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{cli::client::tests::Folder, pki::KeyFiles};
+    use crate::{cli::client::tests::SourceDirectory, pki::KeyFiles};
 
     #[tokio::test]
     async fn kubeconfig_authenticates_by_certificate_or_token() {
-        let folder = Folder::new();
+        let folder = SourceDirectory::new();
         let answer = async |headers: HeaderMap| {
             let token = headers.get("authorization").map(|value| value.to_str().unwrap());
             json!({ "authorization": token }).to_string()
@@ -127,9 +129,12 @@ mod tests {
         let answer: Value = client(json!({ "token": "abc" })).unwrap().get("/who").await.unwrap();
         assert_eq!(answer["authorization"], "Bearer abc");
         let Err(error) = client(json!({})) else { panic!("nobody is named") };
-        assert!(error.message.ends_with("no certificate, no token and no program for the login"));
+        assert!(error.message.ends_with("no client certificate, token or exec credential plugin"));
         let Err(error) = client(json!({ "exec": {} })) else { panic!("no program is named") };
-        assert!(error.message.ends_with("the user's exec: missing field `apiVersion`"), "{error}");
+        assert!(
+            error.message.ends_with("invalid user.exec: missing field `apiVersion`"),
+            "{error}"
+        );
 
         // A token in a file is read again for each request.
         let renewed = client(json!({ "tokenFile": "token" })).unwrap();
@@ -140,10 +145,10 @@ mod tests {
         }
     }
 
-    /// The program counts its runs; its tokens last as long as the test says.
+    /// The plugin counts its runs, and the test sets the lifetime of its tokens.
     #[tokio::test]
     async fn a_program_of_the_kubeconfig_logs_in_again_when_its_credential_is_over() {
-        let folder = Folder::new();
+        let folder = SourceDirectory::new();
         let answer = async |headers: HeaderMap| {
             let token = headers["authorization"].to_str().unwrap().to_owned();
             let code = if token.ends_with("refused") { 401 } else { 200 };
@@ -197,11 +202,14 @@ mod tests {
 
         next("client.authentication.k8s.io/v1beta1", "d", later);
         let error = program(config.clone()).get::<Value>("/who").await.unwrap_err();
-        assert!(error.message.contains("its version is"), "{error}");
+        assert!(error.message.contains("its apiVersion is"), "{error}");
         let mut missing = config;
         missing["command"] = "./nothing".into();
         let error = program(missing).get::<Value>("/who").await.unwrap_err();
-        assert!(error.message.starts_with("./nothing, which the kubeconfig names"), "{error}");
+        assert!(
+            error.message.starts_with("cannot run ./nothing, the kubeconfig's credential plugin"),
+            "{error}"
+        );
         assert_eq!(error.hint.as_deref(), Some("get it"));
     }
 }

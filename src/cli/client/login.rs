@@ -1,5 +1,5 @@
-//! How a user of the cluster proves who he is: by a certificate, by a token, or by a program that
-//! returns one of them (`users[].user.exec` of a kubeconfig), which runs as kubectl runs it.
+//! User authentication: by certificate, by token, or by a credential plugin that returns either
+//! (`users[].user.exec` in a kubeconfig), run the same way as by kubectl.
 
 use std::{
     io::IsTerminal,
@@ -24,7 +24,7 @@ use crate::{
     pki::CertifiedKey,
 };
 
-/// What a server gets from the user: a certificate within TLS, or a token.
+/// The credential sent to a server: a TLS client certificate or a token.
 #[derive(Clone)]
 pub(crate) struct Credential {
     pub(crate) tls: Arc<ClientConfig>,
@@ -34,7 +34,8 @@ pub(crate) struct Credential {
 impl Credential {
     pub(crate) fn new(tls: Arc<ClientConfig>, token: Option<&str>) -> Result<Self, String> {
         let header = |token| HeaderValue::from_str(&format!("Bearer {token}"));
-        let authorization = token.map(header).transpose().map_err(|e| format!("the token: {e}"))?;
+        let authorization =
+            token.map(header).transpose().map_err(|e| format!("invalid token: {e}"))?;
         Ok(Self { tls, authorization })
     }
 
@@ -69,7 +70,7 @@ impl Login {
         }
     }
 
-    /// Forgets a credential that a server refused, so that the program is asked for another one.
+    /// Discards a credential that a server rejected, so that the plugin is run again.
     pub(crate) async fn forget(&self) {
         if let Self::Program(program) = self {
             program.cache.lock().await.credential = None;
@@ -101,7 +102,7 @@ struct EnvVar {
     value: String,
 }
 
-/// Whether the program may ask the user something.
+/// Whether the plugin may prompt the user.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 enum Interactive {
     Never,
@@ -110,10 +111,10 @@ enum Interactive {
     Always,
 }
 
-/// A program that returns the user's credential.
+/// A credential plugin.
 pub(crate) struct Program {
     config: ExecConfig,
-    /// The folder of the kubeconfig, from which the program's path may count.
+    /// The kubeconfig's directory, against which a relative plugin path is resolved.
     folder: PathBuf,
     /// The cluster of the kubeconfig.
     server: String,
@@ -125,7 +126,7 @@ pub(crate) struct Program {
 struct Cache {
     /// The last credential, and the time at which it expires.
     credential: Option<(Credential, Option<Timestamp>)>,
-    /// Whether the program has run. From then on the terminal may belong to somebody else.
+    /// Whether the plugin has run. After that, the terminal may be in use by something else.
     has_run: bool,
 }
 
@@ -153,8 +154,8 @@ impl Program {
         Self { config, folder, server, ca, cache: Mutex::default() }
     }
 
-    /// The last credential as long as it counts, else a new one. Requests at the same time run the
-    /// program once.
+    /// The cached credential while it is valid, otherwise a new one. Concurrent requests run the
+    /// plugin once.
     async fn credential(&self) -> Result<Credential, Error> {
         let mut cache = self.cache.lock().await;
         let counts = |until: &Option<Timestamp>| until.is_none_or(|until| machine::now() < until);
@@ -165,7 +166,10 @@ impl Program {
         let is_first = !std::mem::replace(&mut cache.has_run, true);
         let output = self.run(is_first).await?;
         let made = self.read(&output).map_err(|why| {
-            Error::yours(format!("{} printed no credential: {why}", self.config.command))
+            Error::yours(format!(
+                "{} did not return a valid credential: {why}",
+                self.config.command
+            ))
         })?;
         Ok(cache.credential.insert(made).0.clone())
     }
@@ -176,8 +180,10 @@ impl Program {
         let has_terminal = is_first && std::io::stdin().is_terminal();
         let is_interactive = has_terminal && *interactive_mode != Interactive::Never;
         if *interactive_mode == Interactive::Always && !is_interactive {
-            let text = format!("{command} has to ask for the login, and has no terminal");
-            return Err(Error::yours(text).hint("run the verb again in a terminal"));
+            let text = format!(
+                "credential plugin {command} requires interactive login, but no terminal is available"
+            );
+            return Err(Error::yours(text).hint("run the command again in a terminal"));
         }
         let mut program = Command::new(self.path());
         program.args(self.config.args.iter().flatten());
@@ -185,23 +191,25 @@ impl Program {
         program.env("KUBERNETES_EXEC_INFO", self.info(is_interactive));
         program.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() });
         if is_first {
-            // The program may print there where to log in.
+            // The plugin may print login instructions there.
             program.stderr(Stdio::inherit());
         }
         let output = program.kill_on_drop(true).output().await.map_err(|e| {
             let hint = self.config.install_hint.as_deref().map(str::trim).filter(|h| !h.is_empty());
-            Error::yours(format!("{command}, which the kubeconfig names for the login: {e}"))
+            Error::yours(format!("cannot run {command}, the kubeconfig's credential plugin: {e}"))
                 .hint(hint.unwrap_or("install it, or use a kubeconfig with a certificate"))
         })?;
         if output.status.success() {
             return Ok(output.stdout);
         }
         let words = String::from_utf8_lossy(&output.stderr);
-        let text = format!("{command} gave no login: {} {}", output.status, words.trim());
+        let text =
+            format!("credential plugin {command} failed: {} {}", output.status, words.trim());
         Err(Error::yours(text.trim_end()))
     }
 
-    /// The program: a path counts from the folder of the kubeconfig, a name is searched.
+    /// The plugin's path: a path is relative to the kubeconfig's directory, and a bare name is
+    /// looked up.
     fn path(&self) -> PathBuf {
         let command = Path::new(&self.config.command);
         match command.components().count() {
@@ -210,7 +218,7 @@ impl Program {
         }
     }
 
-    /// What the program is told (`KUBERNETES_EXEC_INFO`).
+    /// The information passed to the plugin (`KUBERNETES_EXEC_INFO`).
     fn info(&self, is_interactive: bool) -> String {
         let mut spec = json!({ "interactive": is_interactive });
         if self.config.provide_cluster_info {
@@ -225,7 +233,7 @@ impl Program {
         let made: ExecCredential = serde_json::from_slice(output).map_err(|e| e.to_string())?;
         if made.api_version != self.config.api_version {
             let (want, is) = (&self.config.api_version, &made.api_version);
-            return Err(format!("its version is {is:?}, and the kubeconfig says {want:?}"));
+            return Err(format!("its apiVersion is {is:?}, but the kubeconfig specifies {want:?}"));
         }
         let status = made.status;
         let issued = status.client_certificate_data.zip(status.client_key_data);
@@ -239,7 +247,7 @@ impl Program {
     }
 }
 
-/// A time as RFC 3339 writes it.
+/// Parses an RFC 3339 time.
 fn time_of(text: &str) -> Result<Timestamp, String> {
     let time = OffsetDateTime::parse(text, &Rfc3339).map_err(|e| format!("{text:?}: {e}"))?;
     Ok(Timestamp(time.unix_timestamp() * 1000))

@@ -1,4 +1,4 @@
-//! The client of a cluster, over HTTPS, with the keys in the cluster's folder.
+//! The HTTPS client for a cluster, using the keys in the cluster directory.
 
 pub(crate) mod access;
 pub(crate) mod login;
@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     pki,
-    pki::{Answer, AskError, KeyFiles},
+    pki::{Answer, HttpRequestError, KeyFiles},
     report::ClusterStatus,
 };
 
@@ -33,10 +33,10 @@ use crate::{
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// The time limit for the connection to one of several servers; then the next one is tried.
 const NEXT_AFTER: Duration = Duration::from_secs(3);
-/// Seconds within which an answer must come; the server itself gives up after 60.
-const ANSWER_SECONDS_MAX: u64 = 70;
-/// Most bytes of an answer: status and plan of 10,000 objects are a few MiB.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+/// Response timeout in seconds; the server itself times out after 60.
+const RESPONSE_SECONDS_MAX: u64 = 70;
+/// Maximum response size in bytes; the status and plan of 10,000 objects are a few MiB.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// The fields of `endpoints.json` that the subcommands need.
 #[derive(Deserialize)]
@@ -47,7 +47,8 @@ struct Endpoints {
 /// A connection to the API of a cluster.
 pub(super) struct Client {
     api: Uri,
-    /// The addresses of the known servers, `host:port`, with the one that answered last in front.
+    /// The addresses of the known servers as `host:port`, starting with the last one that
+    /// responded.
     servers: Mutex<Vec<String>>,
     login: Login,
 }
@@ -58,7 +59,7 @@ impl Client {
         Self::of(common.dir.as_deref())
     }
 
-    /// The cluster of a folder; that in `~/.mainstay` when absent.
+    /// The client for the cluster in a directory. Defaults to `~/.mainstay`.
     pub(super) fn of(dir: Option<&Path>) -> Result<Self, Error> {
         Self::in_directory(&folder(dir)?)
     }
@@ -66,8 +67,8 @@ impl Client {
     fn in_directory(dir: &Path) -> Result<Self, Error> {
         let path = dir.join("endpoints.json");
         let text = std::fs::read_to_string(&path).map_err(|e| {
-            Error::yours(format!("there is no cluster in {}: {e}", dir.display())).hint(
-                "start one with `mainstay dev`, or name its folder with --dir or MAINSTAY_DIR",
+            Error::yours(format!("no cluster found in {}: {e}", dir.display())).hint(
+                "start one with `mainstay dev`, or specify its directory with --dir or MAINSTAY_DIR",
             )
         })?;
         let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
@@ -77,7 +78,9 @@ impl Client {
             .ca_certificate()
             .and_then(|ca| Ok((ca, keys.issued("admin")?)))
             .and_then(|(ca, admin)| pki::client(&ca, &admin, b"http/1.1"))
-            .map_err(|e| Error::yours(format!("the keys in {}: {e}", dir.join("pki").display())))?;
+            .map_err(|e| {
+                Error::yours(format!("cannot load the keys in {}: {e}", dir.join("pki").display()))
+            })?;
         let login = Credential::new(tls, None).map(Login::Fixed).map_err(&wrong)?;
         Self::new(&endpoints.api, login).map_err(wrong)
     }
@@ -86,14 +89,14 @@ impl Client {
     pub(super) fn new(server: &str, login: Login) -> Result<Self, String> {
         let api: Uri = server.parse().map_err(|e| format!("{server:?}: {e}"))?;
         if api.scheme_str() != Some("https") || api.host().is_none() {
-            return Err(format!("{server:?} is not an https:// address"));
+            return Err(format!("{server:?} is not an https:// URL"));
         }
         let port = api.port_u16().unwrap_or(443);
         let address = format!("{}:{port}", api.host().unwrap_or_default());
         Ok(Self { api, servers: Mutex::new(vec![address]), login })
     }
 
-    /// Asks for the addresses of the other servers, to which requests go when the first is gone.
+    /// Fetches the addresses of the other servers, for failover when the first is unreachable.
     pub(super) async fn find_servers(&self) -> Result<(), Error> {
         let status: ClusterStatus = self.get("/mainstay/v1/status").await?;
         let mut servers = self.servers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -105,9 +108,9 @@ impl Client {
         Ok(())
     }
 
-    /// Sends a `GET` and reads the answer.
+    /// Sends a `GET` and reads the response.
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
-        self.ask(Method::GET, path, ANSWER_SECONDS_MAX).await
+        self.ask(Method::GET, path, RESPONSE_SECONDS_MAX).await
     }
 
     /// Gets a collection in the form in which kubectl prints it (`meta.k8s.io/v1`, `Table`).
@@ -115,15 +118,15 @@ impl Client {
         let mut request = self.request(Method::GET, path, Bytes::new())?;
         let table = HeaderValue::from_static("application/json;as=Table;v=v1;g=meta.k8s.io");
         request.headers_mut().insert(header::ACCEPT, table);
-        self.answer(request, ANSWER_SECONDS_MAX).await
+        self.answer(request, RESPONSE_SECONDS_MAX).await
     }
 
-    /// Sends a `POST` without a body and reads the answer.
+    /// Sends a `POST` without a body and reads the response.
     pub(super) async fn post<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
-        self.ask(Method::POST, path, ANSWER_SECONDS_MAX).await
+        self.ask(Method::POST, path, RESPONSE_SECONDS_MAX).await
     }
 
-    /// Sends a change described by `body`, to the leader when the first server does not lead.
+    /// Sends the change described by `body`, to the leader if the first server is not the leader.
     pub(super) async fn send<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -134,7 +137,7 @@ impl Client {
         Ok(daemon::join::client::JoinClient { address, tls }.post(path, body).await?)
     }
 
-    /// Sends a request that takes at most `seconds`, and reads the answer.
+    /// Sends a request with a timeout of `seconds` and reads the response.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -153,10 +156,10 @@ impl Client {
         let mut request = self.request(Method::POST, path, object.to_string().into())?;
         let json = HeaderValue::from_static("application/json");
         request.headers_mut().insert(header::CONTENT_TYPE, json);
-        self.answer(request, ANSWER_SECONDS_MAX).await
+        self.answer(request, RESPONSE_SECONDS_MAX).await
     }
 
-    /// Sends bytes and reads the answer.
+    /// Sends bytes and reads the response.
     pub(super) async fn upload<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -173,20 +176,21 @@ impl Client {
     ) -> Result<T, Error> {
         let limit = Duration::from_secs(seconds);
         let begun = Instant::now();
-        let late =
-            |_| self.unanswered(&AskError::Unanswered(format!("no answer within {limit:?}")));
+        let late = |_| {
+            self.unanswered(&HttpRequestError::Unanswered(format!("no response within {limit:?}")))
+        };
         let response = timeout(limit, self.first(request)).await.map_err(late).flatten()?;
         let rest = limit.saturating_sub(begun.elapsed());
-        let answer = Answer::read(response, ANSWER_BYTES_MAX, rest).await;
+        let answer = Answer::read(response, RESPONSE_BYTES_MAX, rest).await;
         if !matches!(answer.status, StatusCode::OK | StatusCode::CREATED) {
             return Err(refusal(&answer));
         }
         let bytes = answer.body().map_err(|e| self.unanswered(&e))?;
         serde_json::from_slice(&bytes)
-            .map_err(|e| Error::ours(format!("the answer cannot be read: {e}")))
+            .map_err(|e| Error::ours(format!("cannot parse the response: {e}")))
     }
 
-    /// Sends a request and returns the answer as a stream.
+    /// Sends a request and returns the response as a stream.
     pub(super) async fn open(
         &self,
         method: Method,
@@ -196,11 +200,11 @@ impl Client {
         if response.status() == StatusCode::OK {
             return Ok(response);
         }
-        let limit = Duration::from_secs(ANSWER_SECONDS_MAX);
-        Err(refusal(&Answer::read(response, ANSWER_BYTES_MAX, limit).await))
+        let limit = Duration::from_secs(RESPONSE_SECONDS_MAX);
+        Err(refusal(&Answer::read(response, RESPONSE_BYTES_MAX, limit).await))
     }
 
-    /// Sends a stream and reads the answer, without a time limit for the stream.
+    /// Sends a stream, with no time limit, and reads the response.
     pub(super) async fn put_stream(
         &self,
         path: &str,
@@ -219,8 +223,8 @@ impl Client {
         if response.status().is_success() {
             return Ok(());
         }
-        let limit = Duration::from_secs(ANSWER_SECONDS_MAX);
-        Err(refusal(&Answer::read(response, ANSWER_BYTES_MAX, limit).await))
+        let limit = Duration::from_secs(RESPONSE_SECONDS_MAX);
+        Err(refusal(&Answer::read(response, RESPONSE_BYTES_MAX, limit).await))
     }
 
     fn request(&self, method: Method, path: &str, body: Bytes) -> Result<Request<Bytes>, Error> {
@@ -239,8 +243,8 @@ impl Client {
         }
     }
 
-    /// Sends a request as this user; returns the answer of the first server that can be reached. A
-    /// write that was sent is not sent again, because it may have taken effect.
+    /// Sends a request as this user and returns the response of the first reachable server. A write
+    /// that was sent is not retried, because it may have taken effect.
     pub(super) async fn first(
         &self,
         mut request: Request<Bytes>,
@@ -249,7 +253,7 @@ impl Client {
         credential.authorize(&mut request);
         let servers = self.servers();
         let connect = if servers.len() > 1 { NEXT_AFTER } else { CONNECT_MAX };
-        let mut last = AskError::Unreachable("no address is known".to_owned());
+        let mut last = HttpRequestError::Unreachable("no known server address".to_owned());
         for server in servers {
             let tls = Some(credential.tls.clone());
             match pki::open(tls, &server, request.clone(), connect).await {
@@ -262,31 +266,33 @@ impl Client {
                 }
                 Err(error) => last = error,
             }
-            if matches!(last, AskError::Unanswered(_)) && !request.method().is_safe() {
+            if matches!(last, HttpRequestError::Unanswered(_)) && !request.method().is_safe() {
                 break;
             }
         }
         Err(self.unanswered(&last))
     }
 
-    fn unanswered(&self, error: &AskError) -> Error {
+    fn unanswered(&self, error: &HttpRequestError) -> Error {
         match error {
-            AskError::Malformed(_) => Error::yours(error.to_string()),
-            AskError::Unreachable(_) | AskError::Unanswered(_) => {
-                Error::ours(format!("cannot reach the cluster at {}: {error}", self.api))
-                    .hint("is it running? `mainstay dev` or `mainstay server` starts it")
-            }
+            HttpRequestError::Malformed(_) => Error::yours(error.to_string()),
+            HttpRequestError::Unreachable(_) | HttpRequestError::Unanswered(_) => Error::ours(
+                format!("cannot reach the cluster at {}: {error}", self.api),
+            )
+            .hint("check that it is running; start it with `mainstay dev` or `mainstay server`"),
         }
     }
 }
 
-/// The folder of the cluster.
+/// The cluster directory.
 fn folder(dir: Option<&Path>) -> Result<PathBuf, Error> {
     match dir {
         Some(dir) => Ok(dir.to_owned()),
-        None => std::env::home_dir()
-            .map(|home| home.join(".mainstay"))
-            .ok_or_else(|| Error::yours("there is no home folder: name the cluster's with --dir")),
+        None => std::env::home_dir().map(|home| home.join(".mainstay")).ok_or_else(|| {
+            Error::yours(
+                "cannot determine the home directory; specify the cluster directory with --dir",
+            )
+        }),
     }
 }
 
@@ -310,7 +316,7 @@ fn refusal(answer: &Answer) -> Error {
     let code = answer.status;
     let status: Status = serde_json::from_slice(&answer.beginning).unwrap_or_default();
     let mut message = match status.message.is_empty() {
-        true => format!("the cluster answered {code}"),
+        true => format!("the server responded with {code}"),
         false => status.message,
     };
     for cause in status.details.iter().flat_map(|d| &d.causes) {
@@ -355,13 +361,13 @@ pub(super) mod tests {
         pki::{Ca, Leaf},
     };
 
-    /// The folder of a cluster, whose servers a test starts and ends.
-    pub(in crate::cli) struct Folder {
+    /// The directory of a cluster whose servers a test starts and stops.
+    pub(in crate::cli) struct SourceDirectory {
         pub(in crate::cli) dir: tempfile::TempDir,
         ca: Ca,
     }
 
-    impl Folder {
+    impl SourceDirectory {
         pub(in crate::cli) fn new() -> Self {
             let ca = Ca::generate("test", now()).unwrap();
             let dir = tempfile::tempdir().unwrap();
@@ -372,7 +378,7 @@ pub(super) mod tests {
             folder
         }
 
-        /// Serves over TLS with certificates on both sides, until the task is aborted.
+        /// Serves with mutual TLS until the task is aborted.
         pub(in crate::cli) async fn serve(&self, routes: Router) -> (String, JoinHandle<()>) {
             let server = self.ca.issue(&leaf("server"), now()).unwrap();
             let tls = pki::server(self.ca.certificate(), &server, &[b"http/1.1"]).unwrap();
@@ -392,7 +398,7 @@ pub(super) mod tests {
             (address, serving)
         }
 
-        /// The client of the folder, whose server is at `address`.
+        /// The client for this directory, with its server at `address`.
         pub(in crate::cli) fn client(&self, address: &str) -> Client {
             let api = format!("https://{address}");
             let endpoints = json!({ "api": api, "metrics": "", "agentMetrics": "" });
@@ -428,7 +434,7 @@ pub(super) mod tests {
             .route("/good", get(host))
             .route("/bad", any((StatusCode::UNPROCESSABLE_ENTITY, bad)))
             .fallback((StatusCode::NOT_FOUND, other));
-        let folder = Folder::new();
+        let folder = SourceDirectory::new();
         let (address, serving) = folder.serve(routes).await;
         let client = folder.client(&address);
         let good: Value = client.get("/good").await.unwrap();

@@ -12,15 +12,15 @@ use crate::{
 /// Seconds that the commit may take, together with the commits that are queued before it.
 const COMMIT_SECONDS_MAX: u64 = 70;
 
-/// Take a live object into Git, or changes of a live object that have no commit
+/// Commit a live object, or its uncommitted changes, to Git
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Kind and name: deployment/web, cm/settings
+    /// Kind and name, such as deployment/web or cm/settings
     object: String,
     /// Namespace of the object
     #[arg(short, long, default_value = "default")]
     namespace: String,
-    /// Print the patch, and commit nothing
+    /// Print the patch without committing it
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -35,7 +35,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let report: AdoptReport = client.ask(hyper::Method::POST, &path, COMMIT_SECONDS_MAX).await?;
     output::print(command.common.output, &report, text)?;
     if report.commit.is_some() {
-        output::say(&format!("{} stands in {} now", report.object, report.file));
+        output::say(&format!("{} was committed to {}", report.object, report.file));
     }
     Ok(())
 }

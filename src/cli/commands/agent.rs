@@ -36,18 +36,18 @@ use crate::{
     server::PKI,
 };
 
-/// The default folder of the agent.
+/// The default agent directory.
 const DIR: &str = "/var/lib/mainstay/agent";
 
 const PID: &str = "agent.pid";
 
-/// Run the agent of this node
+/// Run the agent on this node
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Folder of the agent: keys, the desired state from the servers, files of pods
+    /// Agent directory: keys, desired state from the servers, and pod files
     #[arg(long, default_value = DIR, global = true)]
     dir: PathBuf,
-    /// Return when the agent is ready and leave it running
+    /// Run in the background, and return once the agent is ready
     #[arg(long, global = true)]
     detach: bool,
     #[command(subcommand)]
@@ -56,38 +56,38 @@ pub(crate) struct Command {
 
 #[derive(clap::Subcommand, Debug)]
 enum AgentSubcommand {
-    /// Join a cluster as a node and run; a node of a cluster that is gone keeps its containers
+    /// Join a cluster as a node and run the agent; a node of a lost cluster keeps its containers
     Join {
-        /// Address and port of a server of the cluster
+        /// Address and port of any server in the cluster
         server: String,
-        /// Token that `mainstay init` or `mainstay token create` printed
+        /// Join token from `mainstay init` or `mainstay token create`
         #[arg(long, required_unless_present = "check")]
         token: Option<String>,
-        /// Hash of the CA's key, printed with the token
+        /// Hash of the CA key, printed with the token
         #[arg(long, required_unless_present = "check")]
         ca_hash: Option<String>,
-        /// Name of the node; the machine's host name when absent
+        /// Name of the node. Defaults to the hostname
         #[arg(long)]
         node: Option<String>,
-        /// Replace the node of this name, whose machine is gone or was installed anew
+        /// Replace the existing node with this name, after its host was lost or reinstalled
         #[arg(long)]
         replace: bool,
-        /// Address of the node
+        /// IP address of the node
         #[arg(long)]
         address: Option<IpAddr>,
-        /// Path of Docker's socket
+        /// Path of the Docker socket
         #[arg(long)]
         docker: Option<PathBuf>,
         /// Configuration file; flags override it
         #[arg(long)]
         config: Option<PathBuf>,
-        /// Only look whether this machine can be a node, and say what to mend
+        /// Only run the preflight checks and report what to fix
         #[arg(long)]
         check: bool,
     },
-    /// Stop the agent that runs in the folder; its containers keep running unless --clean is given
+    /// Stop the agent running in the directory; its containers keep running unless --clean is given
     Stop {
-        /// Remove containers, network, rules and the folder too
+        /// Also remove the containers, network, rules and directory
         #[arg(long)]
         clean: bool,
     },
@@ -158,7 +158,7 @@ async fn serve(dir: &Path) -> Result<(), Error> {
         () = terminated.cancelled() => return Ok(()),
     };
     let options = options(dir, &config, address)?;
-    // The agent works on while the pods of a machine that shuts down end.
+    // The agent keeps running while pods terminate during host shutdown.
     let agent = tokio::select! {
         started = Agent::start(options, metrics::kubelet::pages, CancellationToken::new()) => started,
         () = terminated.cancelled() => return Ok(()),
@@ -196,7 +196,7 @@ async fn serve(dir: &Path) -> Result<(), Error> {
     serving.await.map_err(|e| Error::ours(format!("metrics: {e}")))
 }
 
-/// Says what keeps this machine from being a good node; changes nothing.
+/// Runs the preflight checks and reports the findings, without changing anything.
 async fn check_machine(dir: &Path, server: &str, config: &AgentConfig) -> Result<(), Error> {
     let mut listens = vec![(config.listen, "listen"), (config.metrics, "metrics")];
     if config.ingress.enabled {
@@ -209,13 +209,13 @@ async fn check_machine(dir: &Path, server: &str, config: &AgentConfig) -> Result
         Weight::Warning => "warning",
     };
     for finding in &findings {
-        let text = format!("{}: {}\n  mend it: {}\n", word(finding), finding.says, finding.fix);
+        let text = format!("{}: {}\n  fix: {}\n", word(finding), finding.says, finding.fix);
         output::write(text.as_bytes())?;
     }
     match findings.iter().filter(|finding| finding.weight == Weight::Problem).count() {
-        0 => output::write(b"this machine can be a node\n"),
-        1 => Err(Error::no("this machine cannot be a node yet: 1 problem")),
-        more => Err(Error::no(format!("this machine cannot be a node yet: {more} problems"))),
+        0 => output::write(b"preflight checks passed\n"),
+        1 => Err(Error::no("preflight checks failed: 1 problem")),
+        more => Err(Error::no(format!("preflight checks failed: {more} problems"))),
     }
 }
 
@@ -225,10 +225,10 @@ async fn join_cluster(
     replace: bool,
     config: AgentConfig,
 ) -> Result<(), Error> {
-    let progress = Progress::begin(&format!("joining at {}", credentials.server));
+    let progress = Progress::begin(&format!("joining the cluster at {}", credentials.server));
     let node = join::node::join(dir, credentials, replace, config).await?;
     drop(progress);
-    output::say(&format!("this machine has joined the cluster as node {node}"));
+    output::say(&format!("this host has joined the cluster as node {node}"));
     Ok(())
 }
 
@@ -241,19 +241,20 @@ struct PreviousNode {
 }
 
 impl PreviousNode {
-    /// Finds the node of another cluster in a folder, if there is one. It is an error when the node
-    /// belongs to the requested cluster already, or when its agent runs.
+    /// Finds a node of another cluster in a directory, if there is one. Fails if the node already
+    /// belongs to the requested cluster or its agent is running.
     fn find(dir: &Path, ca_hash: &str) -> Result<Option<Self>, Error> {
         let keys = KeyFiles::new(dir.join(PKI));
         if !keys.has("node") {
             return Ok(None);
         }
         if keys.accepts(ca_hash).unwrap_or_default() {
-            let text = format!("{} belongs to this cluster already", dir.display());
+            let text = format!("{} already belongs to this cluster", dir.display());
             return Err(Error::yours(text).hint("start its agent with `mainstay agent`"));
         }
-        let pid = PidFile::take(dir, PID)
-            .map_err(|e| e.hint("`mainstay agent stop` stops it; its containers keep running"))?;
+        let pid = PidFile::take(dir, PID).map_err(|e| {
+            e.hint("stop it with `mainstay agent stop`; its containers keep running")
+        })?;
         Ok(Some(Self { dir: dir.to_owned(), _pid: pid }))
     }
 
@@ -269,9 +270,9 @@ impl PreviousNode {
         if was == is {
             return Ok(());
         }
-        let text = format!("{} is node {was}, and cannot join as {is}", self.dir.display());
+        let text = format!("{} belongs to node {was} and cannot join as {is}", self.dir.display());
         let hint = format!(
-            "join as --node {was}, or remove what it runs with `mainstay agent stop --clean` first"
+            "join with --node {was}, or first remove its containers with `mainstay agent stop --clean`"
         );
         Err(Error::yours(text).hint(hint))
     }
@@ -280,10 +281,11 @@ impl PreviousNode {
 fn stop(dir: &Path, clean: bool) -> Result<(), Error> {
     let ran = background::stop(dir, PID)?;
     if !clean {
-        let none = || Error::no(format!("no agent runs in {}", dir.display()));
+        let none = || Error::no(format!("no agent is running in {}", dir.display()));
         return if ran { Ok(()) } else { Err(none()) };
     }
-    // A folder whose configuration is gone or broken is cleaned with the default configuration.
+    // A directory with a missing or invalid configuration is cleaned using the default
+    // configuration.
     let config = read_config(&dir.join(CONFIG)).unwrap_or_default();
     // Nothing that is removed depends on the address.
     let options = options(dir, &config, Ipv4Addr::LOCALHOST.into())?;
@@ -291,15 +293,15 @@ fn stop(dir: &Path, clean: bool) -> Result<(), Error> {
     let kept = options.claim_count().unwrap_or_default();
     if kept > 0 {
         eprintln!(
-            "{} still has the data of {} claims: a cluster that this machine joins finds them again; \
-             delete the folder when nobody needs them",
+            "{} still contains the data of {} PVCs, which a cluster will find again when this host joins it; \
+             delete the directory if the data is no longer needed",
             dir.join("volumes").display(),
             kept
         );
     }
     match problems.is_empty() {
         true => Ok(()),
-        false => Err(Error::ours(format!("could not be removed:\n{}", problems.join("\n")))),
+        false => Err(Error::ours(format!("cleanup failed:\n{}", problems.join("\n")))),
     }
 }
 
@@ -307,7 +309,7 @@ fn stop(dir: &Path, clean: bool) -> Result<(), Error> {
 fn read_config(path: &Path) -> Result<AgentConfig, Error> {
     let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
     let bytes = fs::read(path).map_err(|e| {
-        wrong(e.to_string()).hint("`mainstay agent join` makes this machine a node")
+        wrong(e.to_string()).hint("run `mainstay agent join` to join this host to a cluster")
     })?;
     read_yaml(&bytes).map_err(wrong)
 }

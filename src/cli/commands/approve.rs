@@ -10,12 +10,12 @@ use crate::{
     report::ClusterStatus,
 };
 
-/// Let the newest commit through that a freeze holds, or that was refused for its deletions
+/// Approve the latest commit if it is blocked by a freeze or was rejected for its deletions
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Commit to approve; the newest commit when absent
+    /// Commit to approve. Defaults to the latest commit
     commit: Option<String>,
-    /// Reason for the approval, which the new commit names
+    /// Reason for the approval, recorded in the new commit
     #[arg(long)]
     reason: String,
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         Some(commit) => commit.clone(),
         None => {
             let status: ClusterStatus = client.get("/mainstay/v1/status").await?;
-            status.commit.ok_or_else(|| Error::no("there is no commit yet".to_owned()))?
+            status.commit.ok_or_else(|| Error::no("no commit has been seen yet".to_owned()))?
         }
     };
     let (commit, reason) = (quoted(&commit), quoted(&command.reason));

@@ -1,4 +1,5 @@
-//! `mainstay backup` and `mainstay restore`: the whole cluster in one file, and a cluster from it.
+//! `mainstay backup` and `mainstay restore`: save the whole cluster to one file, and restore from
+//! it.
 
 use std::{
     ffi::OsString,
@@ -24,41 +25,41 @@ use crate::{
     pki,
     pki::{Ca, KeyFiles, TokenKey, private_dir, write_private},
     server::{
-        BACKUP_PATH, Backup, PKI, begin_from, check_source, server_leaf, view_of_folder,
+        BACKUP_PATH, Backup, PKI, check_source, init_from, server_leaf, view_of_data_dir,
         with_stored_settings,
     },
     sops,
     sops::Keyring,
 };
 
-/// Write the whole cluster into one file: its objects, its keys and its configuration
+/// Back up the cluster's objects, keys and configuration to a single file
 ///
-/// The cluster goes on meanwhile. Whoever has the file can do everything in the cluster, unless it
-/// is sealed with --recipient.
+/// The cluster keeps running during the backup. The file grants full access to the cluster unless
+/// it is encrypted with --recipient.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     /// File to write
     #[arg(long, value_name = "FILE")]
     to: PathBuf,
-    /// Recipient that can open the file (age1…); may be given several times; when absent, the file
-    /// is not sealed
+    /// Encrypt the file for this recipient (age1…). Can be repeated. By default, the file is not
+    /// encrypted
     #[arg(long = "recipient")]
     recipients: Vec<String>,
-    /// Folder of the cluster (endpoints.json and pki); ~/.mainstay when absent
+    /// Cluster directory (endpoints.json and pki). Defaults to ~/.mainstay
     #[arg(long, env = "MAINSTAY_DIR")]
     dir: Option<PathBuf>,
 }
 
-/// Begin a cluster from a backup, or from the folder of a server, when the others are lost
+/// Restore a cluster from a backup, or from a server's directory when the other servers are lost
 ///
-/// Nodes keep what they run, and come back by themselves when the new server has the address of an
-/// old one.
+/// Nodes keep running their pods, and reconnect automatically if the new server has the address of
+/// an old one.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Restore {
-    /// Backup to read, or the folder of a server that is stopped
+    /// Backup file, or the directory of a stopped server
     #[arg(long, value_name = "FILE")]
     from: PathBuf,
-    /// File with the private key that opens a sealed backup
+    /// File containing the private key that decrypts the backup
     #[arg(long, value_name = "KEY_FILE")]
     age_key: Option<PathBuf>,
     #[command(flatten)]
@@ -71,15 +72,14 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let progress = Progress::copy("received", body.size_hint().exact());
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|e| Error::ours(format!("the backup broke off: {e}")))?;
+        let frame = frame.map_err(|e| Error::ours(format!("the backup was interrupted: {e}")))?;
         if let Ok(data) = frame.into_data() {
             bytes.extend_from_slice(&data);
             progress.add(data.len());
         }
     }
     drop(progress);
-    let backup =
-        Backup::read(&bytes).map_err(|e| Error::ours(format!("the backup cannot be used: {e}")))?;
+    let backup = Backup::read(&bytes).map_err(|e| Error::ours(format!("invalid backup: {e}")))?;
     if !command.recipients.is_empty() {
         bytes =
             sops::encrypt(&bytes, &command.recipients).map_err(|e| Error::yours(e.to_string()))?;
@@ -87,9 +87,9 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     write_private(&command.to, &bytes)
         .map_err(|e| Error::yours(format!("{}: {e}", command.to.display())))?;
     let (file, objects) = (command.to.display(), backup.view.len());
-    output::say(&format!("{file} has the cluster with its {objects} objects"));
+    output::say(&format!("wrote a cluster backup with {objects} objects to {file}"));
     if command.recipients.is_empty() {
-        output::say("it holds every key of the cluster: keep it where nobody else reads it");
+        output::say("the backup contains all cluster keys; store it securely");
     }
     Ok(())
 }
@@ -98,9 +98,8 @@ pub(crate) fn restore(command: &Restore) -> Result<(), Error> {
     let dir = command.server.dir()?;
     let keys = KeyFiles::new(dir.join(PKI));
     if keys.has("server") {
-        let text = format!("{} belongs to a cluster already", dir.display());
-        let hint = "a backup begins a cluster in a new folder: name one with --dir, or remove this \
-                    one when its server is lost";
+        let text = format!("{} already belongs to a cluster", dir.display());
+        let hint = "restoring requires a new directory; specify one with --dir, or remove this one if its server is lost";
         return Err(Error::yours(text).hint(hint));
     }
     let backup = read(&command.from, command.age_key.as_deref())?;
@@ -114,19 +113,19 @@ pub(crate) fn restore(command: &Restore) -> Result<(), Error> {
         config.source.decryption.age_key_file = Some(path);
     }
     check_source(&config.source).map_err(|e| {
-        let hint = "put this file where it was, or name another one in a copy of the \
-                    configuration, with --config";
+        let hint = "restore this file to its original path, or change the path in a copy of the configuration and pass \
+             that with --config";
         Error::yours(format!("{:#}", anyhow::Error::from(e))).hint(hint)
     })?;
     write_server(&dir, &keys, &config, &backup)?;
     let at = server_files::advertised(&config);
     output::say(&format!(
-        "keys and {CONFIG} are in {}; others reach the server at {at}",
+        "wrote keys and {CONFIG} to {}; the server's advertised address is {at}",
         dir.display()
     ));
     output::say(
-        "nodes reconnect by themselves, unless `mainstay keys replace` ran after this backup was \
-         made: then join each node again (docs/operations/disaster-recovery.md)",
+        "nodes reconnect automatically; if `mainstay keys replace` ran after this backup was taken, rejoin each \
+         node (docs/operations/disaster-recovery.md)",
     );
     if command.server.detach {
         let args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.clone().into()];
@@ -135,7 +134,7 @@ pub(crate) fn restore(command: &Restore) -> Result<(), Error> {
     server::foreground(&dir)
 }
 
-/// Reads a backup, and opens a sealed one.
+/// Reads a backup, decrypting it if necessary.
 fn read(path: &Path, key: Option<&Path>) -> Result<Backup, Error> {
     if path.is_dir() {
         return of_directory(path);
@@ -144,8 +143,8 @@ fn read(path: &Path, key: Option<&Path>) -> Result<Backup, Error> {
     let mut bytes = fs::read(path).map_err(|e| wrong(path, e.to_string()))?;
     if sops::is_encrypted(&bytes) {
         let key = key.ok_or_else(|| {
-            let hint = "name the file with the private key that opens it with --age-key";
-            wrong(path, "it is sealed".to_owned()).hint(hint)
+            let hint = "specify the private key file with --age-key";
+            wrong(path, "the backup is encrypted".to_owned()).hint(hint)
         })?;
         let text = fs::read_to_string(key).map_err(|e| wrong(key, e.to_string()))?;
         let keyring = Keyring::parse(&text).map_err(|why| wrong(key, why))?;
@@ -154,7 +153,7 @@ fn read(path: &Path, key: Option<&Path>) -> Result<Backup, Error> {
     Backup::read(&bytes).map_err(|e| wrong(path, e.to_string()))
 }
 
-/// What the folder of a stopped server has: as much as a backup of its last moment.
+/// Reads the directory of a stopped server as a backup of its last state.
 fn of_directory(dir: &Path) -> Result<Backup, Error> {
     let wrong = |why: String| Error::yours(format!("{}: {why}", dir.display()));
     let keys = KeyFiles::new(dir.join(PKI));
@@ -162,11 +161,11 @@ fn of_directory(dir: &Path) -> Result<Backup, Error> {
     let config = server::read_config(&dir.join(CONFIG))?;
     let config = with_stored_settings(dir, &config);
     let config = config.map_err(|e| wrong(format!("{:#}", anyhow::Error::from(e))))?;
-    // The folder may have been moved since.
+    // The directory may have been moved since.
     let named = config.source.decryption.age_key_file.clone();
     let age_key = [named, Some(dir.join(OWN_KEY))].into_iter().flatten();
-    let progress = Progress::begin("reading the log");
-    let view = machine::runtime()?.block_on(view_of_folder(dir, &config));
+    let progress = Progress::begin("reading the Raft log");
+    let view = machine::runtime()?.block_on(view_of_data_dir(dir, &config));
     let view = view.map_err(|e| wrong(format!("{:#}", anyhow::Error::from(e))))?;
     drop(progress);
     Ok(Backup {
@@ -189,18 +188,18 @@ fn configuration(command: &Restore, backup: &Backup) -> Result<ServerConfig, Err
     }
     let mut config: ServerConfig =
         serde_json::from_value(backup.configuration.clone()).map_err(|e| {
-            let text = format!("the configuration in the backup cannot be read: {e}");
-            Error::yours(text).hint("give another one with --config")
+            let text = format!("cannot parse the configuration in the backup: {e}");
+            Error::yours(text).hint("specify a different configuration with --config")
         })?;
     // This may be another machine, or its address may be that of a proxy, which --advertise names.
     config.advertise.take_if(|at| TcpListener::bind((at.ip(), 0)).is_err());
-    // The path is one of the old machine.
+    // The path refers to the old host.
     config.source.decryption.age_key_file.take_if(|_| backup.age_key.is_some());
     server::advertise_at(&mut config, command.server.advertise, false);
     Ok(config)
 }
 
-/// Writes the files of a server that goes on from the backup.
+/// Writes the files of a server that resumes from the backup.
 fn write_server(
     dir: &Path,
     keys: &KeyFiles,
@@ -217,14 +216,14 @@ fn write_server(
     keys.write_token_key(&token_key).map_err(ours)?;
     keys.write_issued("admin", &admin.map_err(ours)?).map_err(ours)?;
     server_files::write_config(dir, config)?;
-    let progress = Progress::begin("writing the log");
+    let progress = Progress::begin("writing the Raft log");
     let mut config = config.clone();
     config.advertise = Some(server_files::advertised(&config));
-    let begun = machine::runtime()?.block_on(begin_from(dir, &config, &backup.view));
+    let begun = machine::runtime()?.block_on(init_from(dir, &config, &backup.view));
     begun.map_err(|e| Error::ours(format!("{:#}", anyhow::Error::from(e))))?;
     drop(progress);
-    // Written last: a folder with these keys counts as a server, and until then a restore can be
-    // repeated.
+    // Written last: these keys mark the directory as a server's, so until then a restore can be
+    // retried.
     keys.write_issued("server", &issued.map_err(ours)?).map_err(ours)
 }
 
@@ -258,7 +257,7 @@ mod tests {
         <Line as clap::Parser>::parse_from(all).command
     }
 
-    /// Must not happen: a server gives out the address of the machine that is lost.
+    /// A restored server must not advertise the address of the lost host.
     #[test]
     fn restore_adapts_the_config_of_another_machine() {
         let saved = |advertise: &str| {
@@ -287,10 +286,12 @@ mod tests {
         let bytes = backup(json!({})).encode().unwrap();
         write_private(&file, &sops::encrypt(&bytes, &[recipient]).unwrap()).unwrap();
         let error = read(&file, None).unwrap_err();
-        assert!(error.message.contains("sealed") && error.hint.unwrap().contains("--age-key"));
+        assert!(
+            error.message.contains("is encrypted") && error.hint.unwrap().contains("--age-key")
+        );
         assert_eq!(read(&file, Some(&key)).unwrap().made_at, Timestamp(7));
         fs::write(&file, b"something else").unwrap();
         let error = read(&file, None).unwrap_err();
-        assert!(error.message.contains("not a backup of mainstay"), "{error}");
+        assert!(error.message.contains("not a mainstay backup"), "{error}");
     }
 }

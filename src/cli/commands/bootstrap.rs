@@ -18,25 +18,25 @@ use crate::{
     server::{PKI, check_source},
 };
 
-/// The first files of an empty repository, below the folder that the cluster follows.
+/// The initial files of an empty repository, relative to the directory that the cluster follows.
 const LAYOUT: [(&str, &str); 3] = [
     (
         "README.md",
         "\
 # What this cluster runs
 
-The cluster follows this branch: what is committed runs, and `git revert` takes it back.
+The cluster follows this branch: commits are applied automatically, and `git revert` rolls one back.
 
-| where | what |
+| Directory | Contents |
 |---|---|
-| `cluster/` | what is in no namespace, the namespaces first of all |
-| `<namespace>/` | what is in it, `<kind>-<name>.yaml` |
+| `cluster/` | cluster-scoped objects, including namespaces |
+| `<namespace>/` | objects in that namespace, as `<kind>-<name>.yaml` |
 
-That is where `kubectl` writes what it makes; any other YAML file counts as well, and a folder with a
-`kustomization.yaml` is one.
+Objects created with `kubectl` are committed to these paths. Any other YAML file is applied too, and a
+directory with a `kustomization.yaml` is built as a kustomization.
 
-`mainstay diff` says what the files in front of you would change, `mainstay status` what runs. What
-happened stands on the branch `mainstay/status` and in notes: `git log --show-notes=mainstay`.
+`mainstay diff` shows what your local files would change, and `mainstay status` shows what is running.
+Results are recorded on the `mainstay/status` branch and in notes: `git log --show-notes=mainstay`.
 ",
     ),
     (
@@ -51,7 +51,7 @@ metadata:
     (
         "apps/configmap-hello.yaml",
         "\
-# Something to begin with; delete it, or change it and push.
+# An example object. Delete it, or change it and push.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -63,31 +63,31 @@ data:
     ),
 ];
 
-/// Begin a cluster that follows a repository: check the repository, write first files when it is
-/// empty, start the first server
+/// Create a cluster from a repository: check it, add initial files if it is empty, and start the
+/// first server
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// The repository: file://, http(s):// or ssh://, or a folder of this machine
+    /// Repository URL (file://, http(s):// or ssh://) or local directory
     repository: String,
-    /// Branch to follow; the repository's own default branch when absent, `main` in an empty one
+    /// Branch to follow. Defaults to the repository's default branch, or `main` if it is empty
     #[arg(long)]
     branch: Option<String>,
-    /// Folder of the repository to follow; the whole repository when absent
+    /// Directory in the repository to follow. Defaults to the whole repository
     #[arg(long, default_value = "")]
     path: String,
-    /// User for http(s)://
+    /// Username for http(s)://
     #[arg(long)]
     username: Option<String>,
-    /// File that holds the password or token for http(s)://
+    /// File containing the password or token for http(s)://
     #[arg(long)]
     password_file: Option<PathBuf>,
-    /// File that holds the certificate of a private CA for https://
+    /// File containing the certificate of a private CA for https://
     #[arg(long)]
     ca_file: Option<PathBuf>,
-    /// File that holds the private key for ssh://
+    /// File containing the private key for ssh://
     #[arg(long)]
     ssh_key_file: Option<PathBuf>,
-    /// File with the keys of the hosts that ssh:// may connect to
+    /// File containing the trusted host keys for ssh://
     #[arg(long)]
     known_hosts_file: Option<PathBuf>,
     #[command(flatten)]
@@ -111,7 +111,7 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
     let branch = config.source.reference.branch.clone().unwrap_or_default();
     let (url, short) = (&config.source.url, begun.commit.short());
     output::say(&match begun.made {
-        true => format!("{url} begins with commit {short} on branch {branch}"),
+        true => format!("initialized {url} with commit {short} on branch {branch}"),
         false => format!("{url} is at {short} on branch {branch}; nothing was committed"),
     });
     init::begin(&dir, &config, command.server.detach)
@@ -144,8 +144,8 @@ fn configured(command: &Command) -> Result<ServerConfig, Error> {
     Ok(config)
 }
 
-/// Reports the cluster that is in the folder already; another cluster than the requested one is an
-/// error.
+/// Reports the cluster that already exists in the directory. Fails if it differs from the requested
+/// one.
 fn there_already(dir: &Path, wanted: &SourceConfig) -> Result<(), Error> {
     let there = server::read_config(&dir.join(CONFIG))?.source;
     let branch = |source: &SourceConfig| source.reference.branch.clone().unwrap_or_default();
@@ -154,12 +154,13 @@ fn there_already(dir: &Path, wanted: &SourceConfig) -> Result<(), Error> {
     let is_other = wanted.reference != GitReference::default() && branch(wanted) != name;
     if is_other || address_of(&there) != address_of(wanted) {
         let text = format!("the cluster in {} follows {url} branch {name}", dir.display());
-        return Err(Error::yours(text)
-            .hint("change `source` in its server.yaml, or name another folder with --dir"));
+        return Err(Error::yours(text).hint(
+            "change `source` in its server.yaml, or specify a different directory with --dir",
+        ));
     }
     output::say(&format!(
-        "nothing to do: the cluster in {} follows {url} branch {name}; `mainstay server` starts it \
-         when it does not run",
+        "nothing to do: the cluster in {} already follows {url} branch {name}; if it is not running, start it \
+         with `mainstay server`",
         dir.display()
     ));
     Ok(())
@@ -174,7 +175,7 @@ fn layout(folder: &str) -> BTreeMap<String, Option<Vec<u8>>> {
     LAYOUT.iter().map(|(path, text)| (below(path), Some(text.as_bytes().to_vec()))).collect()
 }
 
-/// The error in the repository, with advice.
+/// Converts a repository error and adds a hint.
 fn error_of(error: &servers::Error, source: &SourceConfig) -> Error {
     let problem = Error::yours(format!("{error}"));
     let servers::Error::Git(error) = error else { return problem };
@@ -189,29 +190,28 @@ fn advice(error: &git::Error, source: &SourceConfig) -> Option<String> {
     match error {
         git::Error::Denied { .. } if is_ssh => Some(for_ssh(source)),
         git::Error::Denied { .. } if source.url.starts_with("http") => Some(
-            "give --username and --password-file, with a token that may read and write".to_owned(),
+            "specify --username and --password-file, with a token that has read and write access".to_owned(),
         ),
         git::Error::Certificate { .. } => {
-            Some("give --ca-file with the certificate of the CA that signed it".to_owned())
+            Some("specify the certificate of the issuing CA with --ca-file".to_owned())
         }
         git::Error::Rejected { .. } => Some(
-            "mainstay writes refs/notes/* and the branch mainstay/status, and reverts on the branch \
-             it follows: allow its user that, also where the branch is protected"
+            "mainstay pushes refs/notes/*, the mainstay/status branch, and reverts to the branch it follows; \
+             allow its user to push these, even if the branch is protected"
                 .to_owned(),
         ),
         git::Error::Missing { .. } => Some(
-            "name one that is there with --branch; nothing is added to a repository that has \
-             commits"
+            "specify an existing branch with --branch; a repository that already has commits is not modified"
                 .to_owned(),
         ),
         git::Error::Unreachable { .. } if source.url.starts_with("file://") => {
-            Some("make an empty one with `git init --bare`".to_owned())
+            Some("create an empty repository with `git init --bare`".to_owned())
         }
         _ => None,
     }
 }
 
-/// Advice on the two keys of SSH: the deploy key and the key of the host.
+/// A hint about the two SSH keys: the deploy key and the host key.
 fn for_ssh(source: &SourceConfig) -> String {
     let host = source.url.trim_start_matches("ssh://");
     let host = host.split('/').next().unwrap_or_default();
@@ -219,17 +219,17 @@ fn for_ssh(source: &SourceConfig) -> String {
     let (host, port) = host.rsplit_once(':').unwrap_or((host, "22"));
     let key = source.ssh_key_file.as_deref().and_then(|path| git::public_key(path).ok());
     let key = match key {
-        Some(key) => format!("add this deploy key there, with the right to write:\n  {key}"),
-        None => "make a deploy key with `ssh-keygen -t ed25519 -N '' -f deploy_key`, add \
-                 deploy_key.pub there with the right to write, and give --ssh-key-file deploy_key"
+        Some(key) => format!("add this deploy key to the repository, with write access:\n  {key}"),
+        None => "create a deploy key with `ssh-keygen -t ed25519 -N '' -f deploy_key`, add deploy_key.pub to the \
+             repository with write access, and pass --ssh-key-file deploy_key"
             .to_owned(),
     };
     if source.known_hosts_file.is_some() {
         return key;
     }
     format!(
-        "{key}\nname the host's own key with --known-hosts-file: `ssh-keyscan -p {port} {host} > \
-         known_hosts` prints it, and the host publishes what it has to be"
+        "{key}\nspecify the host key with --known-hosts-file: get it with `ssh-keyscan -p {port} {host} > \
+         known_hosts`, and verify it against the key that the host publishes"
     )
 }
 
@@ -257,22 +257,24 @@ mod tests {
             false,
             &denied,
             expect![[r#"
-                make a deploy key with `ssh-keygen -t ed25519 -N '' -f deploy_key`, add deploy_key.pub there with the right to write, and give --ssh-key-file deploy_key
-                name the host's own key with --known-hosts-file: `ssh-keyscan -p 2222 git.example.org > known_hosts` prints it, and the host publishes what it has to be"#]],
+                create a deploy key with `ssh-keygen -t ed25519 -N '' -f deploy_key`, add deploy_key.pub to the repository with write access, and pass --ssh-key-file deploy_key
+                specify the host key with --known-hosts-file: get it with `ssh-keyscan -p 2222 git.example.org > known_hosts`, and verify it against the key that the host publishes"#]],
         );
         check(
             "ssh://git.example.org/team/cluster.git",
             true,
             &denied,
             expect![
-                "make a deploy key with `ssh-keygen -t ed25519 -N '' -f deploy_key`, add deploy_key.pub there with the right to write, and give --ssh-key-file deploy_key"
+                "create a deploy key with `ssh-keygen -t ed25519 -N '' -f deploy_key`, add deploy_key.pub to the repository with write access, and pass --ssh-key-file deploy_key"
             ],
         );
         check(
             "https://git.example.org/team/cluster.git",
             false,
             &denied,
-            expect!["give --username and --password-file, with a token that may read and write"],
+            expect![
+                "specify --username and --password-file, with a token that has read and write access"
+            ],
         );
         let dir = tempfile::tempdir().unwrap();
         let key = dir.path().join("key");
@@ -288,7 +290,7 @@ mod tests {
         }
     }
 
-    /// What must not happen: a first commit that the cluster refuses.
+    /// The cluster must not reject the initial commit.
     #[test]
     fn initial_commit_layout_renders_without_problems() {
         for folder in ["", "clusters/one/"] {

@@ -6,11 +6,11 @@ use crate::{
     report::SecurityLine,
 };
 
-/// Check the invariants of the cluster's state, or what is open in it
+/// Check the cluster state for invariant violations or security findings
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// List what is open and how to close it, each with the item of the CIS Kubernetes Benchmark
-    /// 1.11 that asks for it
+    /// List security findings with their remediation and the matching item of the CIS Kubernetes
+    /// Benchmark 1.11
     #[arg(long)]
     security: bool,
     #[command(flatten)]
@@ -24,13 +24,13 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         output::print(command.common.output, &lines, |lines| text::security(lines))?;
         return match lines.len() {
             0 => Ok(()),
-            n => Err(Error::no(format!("{n} things are open"))),
+            n => Err(Error::no(format!("security findings: {n}"))),
         };
     }
     let lines: Vec<CheckLine> = client.get("/mainstay/v1/check").await?;
     output::print(command.common.output, &lines, |lines| text::check(lines))?;
     match lines.iter().filter(|line| line.severity == "Broken").count() {
         0 => Ok(()),
-        n => Err(Error::no(format!("{n} promises are broken"))),
+        n => Err(Error::no(format!("invariant violations: {n}"))),
     }
 }

@@ -44,44 +44,44 @@ const READY_SECONDS_MAX: u64 = 60;
 
 const PID: &str = "dev.pid";
 
-/// The folder for data that must not survive a reboot: the Secrets of pods.
+/// The directory for data that must not survive a reboot: the Secrets of pods.
 const RUN: &str = "/run/mainstay";
 
-/// Run a whole cluster on this machine, from a repository of its own
+/// Run a complete cluster on this host, with an embedded repository
 #[derive(Args, Debug)]
 pub(crate) struct Command {
-    /// Folder of the cluster: repository, keys, log, data
+    /// Cluster directory: repository, keys, Raft log and data
     #[arg(long, env = "MAINSTAY_DIR", global = true)]
     dir: Option<PathBuf>,
-    /// Return when the cluster is ready and leave it running
+    /// Run in the background, and return once the cluster is ready
     #[arg(long)]
     detach: bool,
-    /// Path of Docker's socket
+    /// Path of the Docker socket
     #[arg(long, default_value = "/var/run/docker.sock", global = true)]
     docker: PathBuf,
     /// Follow this repository (its default branch) instead of the embedded one
     #[arg(long)]
     source: Option<String>,
-    /// Handling of API writes: commit, refuse or direct
+    /// How to handle API writes: commit, refuse or direct
     #[arg(long, value_enum, default_value = "commit")]
     writes: Writes,
-    /// Handling of a push to the embedded repository that the cluster would refuse
+    /// How to handle a push to the embedded repository that the cluster would reject
     #[arg(long, value_enum, default_value = "refuse")]
     on_push: OnPush,
-    /// Port for HTTP of Ingresses; when absent 80, or a free port if 80 is taken
+    /// HTTP port for Ingresses. Defaults to 80, or a free port if 80 is in use
     #[arg(long, value_name = "PORT")]
     ingress_http: Option<u16>,
-    /// Port for HTTPS of Ingresses; when absent 443, or a free port if 443 is taken
+    /// HTTPS port for Ingresses. Defaults to 443, or a free port if 443 is in use
     #[arg(long, value_name = "PORT")]
     ingress_https: Option<u16>,
     #[command(subcommand)]
     subcommand: Option<DevSubcommand>,
 }
 
-/// The handling of a push that the cluster would refuse.
+/// How to handle a push that the cluster would reject.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 enum OnPush {
-    /// Refuse the push, and print its problems to the person who pushes
+    /// Reject the push and print its problems
     Refuse,
     /// Accept the push, and print its problems
     Warn,
@@ -90,7 +90,7 @@ enum OnPush {
 }
 
 impl OnPush {
-    /// The shell command for the hook; `None` when no push is refused or warned about.
+    /// The shell command for the hook; `None` if pushes are not checked.
     fn command(self, dir: &Path) -> anyhow::Result<Option<String>> {
         let warn = match self {
             Self::Ignore => return Ok(None),
@@ -111,7 +111,7 @@ impl OnPush {
 enum Writes {
     /// Turn writes into commits
     Commit,
-    /// Refuse writes with the advice to commit
+    /// Reject writes, with a hint to commit the change instead
     Refuse,
     /// Change only the state of the cluster, without a commit
     Direct,
@@ -127,12 +127,12 @@ impl From<Writes> for WritesConfig {
     }
 }
 
-/// The other verbs of `mainstay dev`.
+/// The subcommands of `mainstay dev`.
 #[derive(Subcommand, Debug)]
 enum DevSubcommand {
     /// Stop the cluster; its containers keep running unless --clean is given
     Stop {
-        /// Remove containers, network, rules and the folder too
+        /// Also remove the containers, network, rules and directory
         #[arg(long)]
         clean: bool,
     },
@@ -215,7 +215,7 @@ async fn foreground(command: &Command, dir: &Path) -> anyhow::Result<()> {
     let keys = KeyFiles::new(dir.join(PKI));
     let cluster = NetworkConfig::default().cluster(&machine::random_id());
     let cluster = cluster.map_err(anyhow::Error::msg)?;
-    make_keys(&keys, &node, address, &cluster)?;
+    create_keys(&keys, &node, address, &cluster)?;
 
     let source = command.source.clone();
     let source = source.unwrap_or_else(|| format!("file://{}", repository.display()));
@@ -265,11 +265,11 @@ async fn foreground(command: &Command, dir: &Path) -> anyhow::Result<()> {
         async { agent.health().wait_for(|h| h.session && h.programmed.0 > 0).await.map(drop) };
     tokio::select! {
         ready = tokio::time::timeout(Duration::from_secs(READY_SECONDS_MAX), ready) => {
-            ready.context("the agent was not ready in time; see the lines above")??;
+            ready.context("timed out waiting for the agent to become ready; see the log above")??;
         }
         () = terminated.clone().cancelled_owned() => {}
     }
-    // Its agent has made the node by now.
+    // The agent has created the node by now.
     let facts = machine::facts(SocketAddr::new(address, server.api.port()))?;
     server.show(machine::of_server(&facts), server_pages::pages(&facts));
     let renewals = server.renewals();
@@ -294,9 +294,9 @@ async fn foreground(command: &Command, dir: &Path) -> anyhow::Result<()> {
     failed.map_or(Ok(()), |why| Err(anyhow::Error::msg(why)))
 }
 
-/// Makes the CA and the key of tokens once, and new certificates at each start, so that nothing in
-/// a dev cluster expires.
-fn make_keys(
+/// Creates the CA and the token signing key once, and new certificates at each start, so that
+/// nothing in a dev cluster expires.
+fn create_keys(
     keys: &KeyFiles,
     node: &NodeName,
     address: IpAddr,
@@ -359,7 +359,8 @@ fn agent_options(dir: &Path, docker: &Path, node: NodeName, address: IpAddr) -> 
     }
 }
 
-/// A developer's disk is often nearly full, and its images are the developer's: only memory counts.
+/// A developer's disk is often nearly full and holds the developer's own images, so only memory
+/// thresholds apply.
 fn upkeep() -> agent::eviction_manager::Rules {
     let mut rules = agent::eviction_manager::Rules::default();
     rules.eviction.hard.retain(|signal, _| *signal == Signal::Memory);
@@ -380,12 +381,12 @@ async fn bind_or_any(port: u16) -> std::io::Result<tokio::net::TcpListener> {
     tokio::net::TcpListener::bind(free_or_any(Ipv4Addr::LOCALHOST.into(), port)).await
 }
 
-/// Ends the process that runs the cluster in `dir`; with `clean`, also removes everything that the
-/// cluster made.
+/// Stops the process that runs the cluster in `dir`; with `clean`, also removes everything that the
+/// cluster created.
 fn stop(command: &Command, dir: &Path, clean: bool) -> Result<(), Error> {
     let ran = background::stop(dir, PID)?;
     if !clean {
-        let none = || Error::no(format!("no cluster runs in {}", dir.display()));
+        let none = || Error::no(format!("no cluster is running in {}", dir.display()));
         return if ran { Ok(()) } else { Err(none()) };
     }
     let node = machine::node_name().map_err(|e| Error::ours(e.to_string()))?;
@@ -397,6 +398,6 @@ fn stop(command: &Command, dir: &Path, clean: bool) -> Result<(), Error> {
     }
     match problems.is_empty() {
         true => Ok(()),
-        false => Err(Error::ours(format!("could not be removed:\n{}", problems.join("\n")))),
+        false => Err(Error::ours(format!("cleanup failed:\n{}", problems.join("\n")))),
     }
 }

@@ -15,22 +15,23 @@ use crate::{
 };
 
 /// Seconds that the cluster may take to compare.
-const ANSWER_SECONDS_MAX: u64 = 70;
+const RESPONSE_SECONDS_MAX: u64 = 70;
 
-/// Compare files or a revision with the cluster; exit 1 when they would change objects, 2 when they
-/// would be refused
+/// Compare files or a revision with the cluster; exit 1 if objects would change, 2 if the changes
+/// would be rejected
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Commit, branch or tag of the local repository, or else of the repository that the cluster
-    /// follows; when absent, the files as they are, committed or not
+    /// Commit, branch or tag, looked up in the local repository and then in the cluster's source.
+    /// Defaults to the working tree, including uncommitted changes
     revision: Option<String>,
-    /// Folder whose working tree is compared; the folder by itself when it is in no working tree
+    /// Directory whose working tree is compared. Outside a working tree, only the directory is
+    /// compared
     #[arg(short, long, value_name = "DIR", default_value = ".")]
     files: PathBuf,
-    /// Compare the folder by itself, also when it is in a repository
+    /// Compare only the directory, even if it is inside a repository
     #[arg(long, conflicts_with = "revision")]
     alone: bool,
-    /// Merge the revision into the commit that runs first, so that later changes of others stay
+    /// First merge the revision into the applied commit, to preserve later changes by others
     #[arg(long, conflicts_with = "alone")]
     merged: bool,
     #[command(flatten)]
@@ -55,7 +56,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         ChangeSource::Here { old, new, pack } => {
             let old = old.map(|old| format!("&old={old}")).unwrap_or_default();
             let path = format!("/mainstay/v1/diff?new={new}&merged={merged}{old}");
-            client.upload(&path, pack, ANSWER_SECONDS_MAX).await?
+            client.upload(&path, pack, RESPONSE_SECONDS_MAX).await?
         }
         ChangeSource::There(revision) => {
             let revision = quoted(&revision);
@@ -68,7 +69,9 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         (0, true) => Ok(()),
         // The subcommand has printed the difference, so the error needs no message.
         (0, false) => Err(Error::no("")),
-        (n, _) => Err(Error::yours(format!("it would be refused: {}", count_of(n, "problem")))),
+        (n, _) => {
+            Err(Error::yours(format!("the changes would be rejected: {}", count_of(n, "problem"))))
+        }
     }
 }
 
@@ -94,7 +97,7 @@ fn find(command: &Command, running: Option<&CommitId>) -> Result<ChangeSource, E
     Ok(ChangeSource::Here { old: running.cloned(), new, pack })
 }
 
-/// The folder by itself, without history.
+/// Only the directory, without history.
 fn whole(dir: &Path) -> Result<ChangeSource, Error> {
     let desk = Worktree::without_repository(dir).map_err(|e| wrong(dir, &e))?;
     let new = desk.draft(&nobody()).map_err(|e| wrong(dir, &e))?;
@@ -109,9 +112,8 @@ fn wrong(dir: &Path, error: &crate::git::Error) -> Error {
 fn stranger(desk: &Worktree, dir: &Path, running: Option<&CommitId>) -> Error {
     let folder = desk.files().unwrap_or(dir).display().to_string();
     let running = running.map_or("?", CommitId::short);
-    Error::yours(format!("the cluster runs commit {running}, which is not in {folder}")).hint(
-        "fetch it (git fetch), name the right working tree with --files, or compare the folder by \
-         itself with --alone",
+    Error::yours(format!("the applied commit {running} was not found in {folder}")).hint(
+        "run git fetch, specify the correct working tree with --files, or compare only the directory with --alone",
     )
 }
 
@@ -143,8 +145,8 @@ mod tests {
         Command { revision, files: files.to_owned(), alone, merged: false, common }
     }
 
-    /// What must not happen: a working tree that does not belong to the cluster is compared, as if
-    /// all objects were to be deleted.
+    /// An unrelated working tree must not be compared, since it would look as if all objects were
+    /// deleted.
     #[test]
     fn diff_selects_the_right_base_and_rejects_unrelated_working_trees() {
         let dir = tempfile::tempdir().unwrap();
@@ -173,7 +175,7 @@ mod tests {
         let at_main = here(&command(&apps, Some("main"), false), Some(&first));
         assert_eq!(at_main.1, first);
         let refused = find(&command(&apps, None, false), Some(&other)).unwrap_err();
-        assert!(refused.message.contains("runs commit 7777777"), "{}", refused.message);
+        assert!(refused.message.contains("applied commit 7777777"), "{}", refused.message);
         assert!(refused.hint.unwrap().contains("--alone"));
         for (folder, revision) in [(&apps, "nowhere"), (&plain, "main")] {
             let found = find(&command(folder, Some(revision), false), Some(&first)).unwrap();

@@ -10,10 +10,10 @@ use crate::{
     report::EventLine,
 };
 
-/// List recent events, the latest last
+/// List recent events, oldest first
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Namespace whose events are listed; all namespaces when absent
+    /// Namespace to list events from. Defaults to all namespaces
     #[arg(short, long)]
     namespace: Option<String>,
     #[command(flatten)]

@@ -13,22 +13,22 @@ const COMMIT_SECONDS_MAX: u64 = 70;
 /// The default name of a freeze.
 const NAME: &str = "freeze";
 
-/// Hold back changes for a time, by a commit that names the reason
+/// Block changes for a period of time, with a commit that records the reason
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Length of the freeze: 30m, 2h
+    /// Duration of the freeze, such as 30m or 2h
     #[arg(long = "for", value_name = "TIME", value_parser = super::wait::duration)]
     length: Duration,
-    /// Reason for the freeze, for the people whose commits are held
+    /// Reason for the freeze, shown to the authors of blocked commits
     #[arg(long)]
     reason: String,
-    /// Folder or file whose objects stay as they are; may be given several times
+    /// Freeze the objects in this directory or file. Can be repeated
     #[arg(long = "path")]
     paths: Vec<String>,
-    /// Namespace whose objects stay as they are; may be given several times
+    /// Freeze the objects in this namespace. Can be repeated
     #[arg(short, long = "namespace")]
     namespaces: Vec<String>,
-    /// Source whose commits are held, all sources when absent; may be given several times
+    /// Block commits from this source. Can be repeated. Defaults to all sources
     #[arg(long = "source")]
     sources: Vec<String>,
     /// Name of the freeze
@@ -38,7 +38,7 @@ pub(crate) struct Command {
     common: Common,
 }
 
-/// End a freeze early, by a commit
+/// End a freeze early, with a commit
 #[derive(clap::Args, Debug)]
 pub(crate) struct Thaw {
     /// Name of the freeze

@@ -11,10 +11,10 @@ use crate::{
     report::CommitLine,
 };
 
-/// List the commits that the cluster has seen, the newest first
+/// List the commits that the cluster has seen, newest first
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// The source whose commits are listed
+    /// Source to list commits from
     #[arg(long, default_value = MAIN_SOURCE)]
     source: String,
     #[command(flatten)]

@@ -34,39 +34,38 @@ const TOKEN_SECONDS: i64 = 86_400;
 /// How many nodes may join with the first token: the machines of one rack.
 const TOKEN_JOINS: u32 = 16;
 
-/// Begin a cluster: make its keys, start its first server, print the command with which machines
-/// join
+/// Create a cluster: generate its keys, start the first server and print the join command
 #[derive(clap::Args, Debug)]
 pub(crate) struct Init {
     /// Repository to follow: file://, http(s):// or ssh://
     #[arg(long)]
     source: Option<String>,
-    /// Branch to follow; the repository's own default branch when absent
+    /// Branch to follow. Defaults to the repository's default branch
     #[arg(long)]
     branch: Option<String>,
     #[command(flatten)]
     server: First,
 }
 
-/// The arguments of the verbs that start a first server.
+/// The arguments of the subcommands that start a first server.
 #[derive(clap::Args, Debug)]
 pub(crate) struct First {
-    /// Folder of the server: keys, log, mirror
+    /// Server directory: keys, Raft log and Git mirror
     #[arg(long, env = "MAINSTAY_DIR")]
     dir: Option<PathBuf>,
-    /// Address and port that others dial to reach this server
+    /// Address and port that other hosts use to reach this server
     #[arg(long)]
     pub(crate) advertise: Option<SocketAddr>,
     /// Configuration file; flags override it
     #[arg(long)]
     pub(crate) config: Option<PathBuf>,
-    /// Return when the server is ready and leave it running
+    /// Run in the background, and return once the server is ready
     #[arg(long)]
     pub(crate) detach: bool,
 }
 
 impl First {
-    /// The folder of the server.
+    /// The server directory.
     pub(crate) fn dir(&self) -> Result<PathBuf, Error> {
         crate::cli::cluster_dir(self.dir.as_deref())
     }
@@ -87,7 +86,7 @@ pub(crate) fn init(command: &Init) -> Result<(), Error> {
     let dir = command.server.dir()?;
     let keys = KeyFiles::new(dir.join(PKI));
     if keys.has("server") {
-        let text = format!("{} belongs to a cluster already", dir.display());
+        let text = format!("{} already belongs to a cluster", dir.display());
         return Err(Error::yours(text).hint("start its server with `mainstay server`"));
     }
     let mut config = command.server.config()?;
@@ -98,7 +97,7 @@ pub(crate) fn init(command: &Init) -> Result<(), Error> {
         config.source.reference.branch.clone_from(&command.branch);
     }
     if config.source.url.is_empty() {
-        let text = "which repository should the cluster follow?";
+        let text = "no source repository specified";
         return Err(Error::yours(text).hint("--source https://git.example.com/team/cluster.git"));
     }
     check_source(&config.source).map_err(source_error)?;
@@ -106,16 +105,16 @@ pub(crate) fn init(command: &Init) -> Result<(), Error> {
     begin(&dir, &config, command.server.detach)
 }
 
-/// A mistake in the source; only one in its address or branch gets the hint about these.
+/// Converts a source error. Only errors in the URL or branch get the hint about them.
 fn source_error(error: crate::server::Error) -> Error {
     let is_address = matches!(error, crate::server::Error::Git(_));
     let error = Error::yours(format!("{:#}", anyhow::Error::from(error)));
-    let hint = "give a file://, http(s):// or ssh:// address and a plain branch name";
+    let hint = "specify a file://, http(s):// or ssh:// URL and a plain branch name";
     if is_address { error.hint(hint) } else { error }
 }
 
-/// Sets the branch, when the configuration names none, to the default branch of the repository.
-/// When the repository does not answer now, the server asks it later.
+/// Sets the branch to the repository's default branch if the configuration specifies none. If the
+/// repository is unreachable now, the server queries it later.
 pub(crate) fn name_branch(source: &mut SourceConfig) -> Result<(), Error> {
     if source.reference == GitReference::default() {
         let own = machine::runtime()?.block_on(own_branch(source));
@@ -124,7 +123,7 @@ pub(crate) fn name_branch(source: &mut SourceConfig) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes the keys of a cluster and starts its first server.
+/// Generates the keys of a cluster and starts its first server.
 pub(crate) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(), Error> {
     check_settings(config).map_err(|e| Error::yours(format!("{:#}", anyhow::Error::from(e))))?;
     private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
@@ -133,9 +132,7 @@ pub(crate) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(
     if config.source.decryption.age_key_file.is_none() {
         let key = seal::own_key(dir)?;
         let shown = key.display();
-        output::say(&format!(
-            "keep a copy of {shown}: it opens the Secrets that are sealed in Git"
-        ));
+        output::say(&format!("back up {shown}: it is needed to decrypt the sealed Secrets in Git"));
         config.source.decryption.age_key_file = Some(key);
     }
     if config.advertise.is_none() {
@@ -161,12 +158,14 @@ pub(crate) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(
     server_files::write_config(dir, config)?;
     server_files::write_setup(dir, &Setup { commands: vec![Command::Configure(cluster), create] })?;
     write_join_parts(dir, &parts)?;
-    // Written last: a folder with these keys counts as a server, and a start that broke off before
-    // can be repeated.
+    // Written last: these keys mark the directory as a server's, so a start that was interrupted
+    // earlier can be retried.
     keys.write_issued("server", &issued).map_err(ours)?;
-    output::say(&format!("keys and {CONFIG} are in {}", dir.display()));
+    output::say(&format!("wrote keys and {CONFIG} to {}", dir.display()));
     output::say(parts.line().trim_end());
-    output::say("on another server:   what `mainstay token create --for server` prints here");
+    output::say(
+        "on another server:   run the command that `mainstay token create --for server` prints on this server",
+    );
     if detach {
         let args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.into()];
         return background::detach(dir, "server.log", &args);
@@ -174,7 +173,7 @@ pub(crate) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(
     server::foreground(dir)
 }
 
-/// Makes the CA, the key of tokens and the administrator's keys.
+/// Generates the CA, the token signing key and the administrator's keys.
 fn write_ca(keys: &KeyFiles) -> Result<Ca, Error> {
     let ours = |e: crate::pki::Error| Error::ours(e.to_string());
     let now = machine::now();

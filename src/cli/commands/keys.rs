@@ -1,4 +1,4 @@
-//! `mainstay keys`: the cluster's CA and the key that signs tokens, and their replacement.
+//! `mainstay keys`: shows and rotates the cluster's CA and token signing key.
 
 use crate::{
     cli::{Common, Error, client::Client, output},
@@ -6,7 +6,7 @@ use crate::{
     server::KeysRequest,
 };
 
-/// Show and replace the cluster's CA and the key that signs tokens of service accounts
+/// Show and rotate the cluster's CA and service account token signing key
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     #[command(subcommand)]
@@ -15,20 +15,20 @@ pub(crate) struct Command {
 
 #[derive(clap::Subcommand, Debug)]
 enum KeysSubcommand {
-    /// Show the keys, and how far their replacement is
+    /// Show the keys and the progress of their rotation
     List {
         #[command(flatten)]
         common: Common,
     },
-    /// Replace the keys while the cluster runs; it does the steps by itself
+    /// Rotate the keys while the cluster is running; all steps are automatic
     Replace {
-        /// Days for which the old CA counts, for people whose kubeconfig knows no other
+        /// Days for which the old CA stays valid, for users whose kubeconfig has only that CA
         #[arg(long, default_value_t = 30)]
         keep_days: u32,
         #[command(flatten)]
         common: Common,
     },
-    /// Stop waiting for people who know the old CA alone
+    /// Stop waiting for users who have only the old CA
     Finish {
         #[command(flatten)]
         common: Common,

@@ -16,25 +16,25 @@ use crate::{
     server::PKI,
 };
 
-/// The administrator's kubeconfig in a cluster's folder.
+/// The administrator's kubeconfig in a cluster directory.
 const ADMIN: &str = "kubeconfig";
 
-/// Make a kubeconfig for a user, on a machine that has the cluster's CA
+/// Create a kubeconfig for a user, on a host that has the cluster's CA
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Folder of the server, with the CA's key
+    /// Server directory that contains the CA key
     #[arg(long, env = "MAINSTAY_DIR")]
     dir: Option<PathBuf>,
     /// Name of the user
     #[arg(long)]
     user: String,
-    /// Group that the user is in; may be given several times
+    /// Group that the user belongs to. Can be repeated
     #[arg(long = "group")]
     groups: Vec<String>,
     /// Days until the certificate expires
     #[arg(long, default_value_t = 365)]
     days: i64,
-    /// Address at which the user reaches the cluster; when absent, the loopback address
+    /// Address at which the user reaches the cluster. Defaults to the loopback address
     #[arg(long)]
     server: Option<String>,
 }
@@ -42,12 +42,12 @@ pub(crate) struct Command {
 pub(crate) fn run(command: &Command) -> Result<(), Error> {
     let dir = crate::cli::cluster_dir(command.dir.as_deref())?;
     if command.user.is_empty() || command.days < 1 {
-        return Err(Error::yours("give a non-empty --user and at least --days 1"));
+        return Err(Error::yours("--user must not be empty, and --days must be at least 1"));
     }
     let keys = KeyFiles::new(dir.join(PKI));
     let ca = keys.ca().map_err(|e| {
-        Error::yours(format!("there is no CA in {}: {e}", dir.display()))
-            .hint("run this on a server, or name its folder with --dir")
+        Error::yours(format!("no CA found in {}: {e}", dir.display()))
+            .hint("run this on a server, or specify the server directory with --dir")
     })?;
     let leaf = Leaf {
         common_name: command.user.clone(),
@@ -65,12 +65,12 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
         .map_err(|e| Error::ours(e.to_string()))
 }
 
-/// The address that the server in a folder has written down.
+/// The address that the server recorded in its directory.
 fn own_address(dir: &Path) -> Result<String, Error> {
     let path = dir.join("endpoints.json");
     let missing = |e: String| {
         Error::yours(format!("{}: {e}", path.display()))
-            .hint("start the server, or say where it is with --server https://HOST:6443")
+            .hint("start the server, or specify its address with --server https://HOST:6443")
     };
     let bytes = std::fs::read(&path).map_err(|e| missing(e.to_string()))?;
     let endpoints: Endpoints =
@@ -78,8 +78,8 @@ fn own_address(dir: &Path) -> Result<String, Error> {
     Ok(endpoints.api)
 }
 
-/// Writes the administrator's kubeconfig into a cluster's folder, again at each start, with the
-/// newest certificate.
+/// Writes the administrator's kubeconfig to the cluster directory at each start, with the latest
+/// certificate.
 pub(crate) fn write_admin(dir: &Path, server: &str) -> Result<(), Error> {
     let keys = KeyFiles::new(dir.join(PKI));
     let read = keys.ca_certificate().and_then(|ca| Ok((ca, keys.issued("admin")?)));

@@ -13,24 +13,24 @@ use crate::{
     },
 };
 
-/// Print the output of a container
+/// Print the logs of a container
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Name of a pod, or pod/web-1 or deployment/web
+    /// Pod name, or kind and name such as pod/web-1 or deployment/web
     object: String,
     /// Namespace of the object
     #[arg(short, long, default_value = "default")]
     namespace: String,
-    /// Container of the pod; the first one when absent
+    /// Container name. Defaults to the first container
     #[arg(short, long)]
     container: Option<String>,
-    /// Keep printing new output
+    /// Stream new log lines
     #[arg(short, long)]
     follow: bool,
-    /// Number of last lines to start with
+    /// Number of recent lines to show
     #[arg(long)]
     tail: Option<u32>,
-    /// Print the output of the container's previous instance
+    /// Print the logs of the container's previous instance
     #[arg(short, long)]
     previous: bool,
     #[command(flatten)]
@@ -42,12 +42,13 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     if let Some(pod) = response.headers().get(POD_HEADER).and_then(|v| v.to_str().ok())
         && command.object.contains("deploy")
     {
-        output::say(&format!("from pod/{pod}"));
+        output::say(&format!("using pod/{pod}"));
     }
     let mut body = response.into_body();
     let mut lines = Lines::default();
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|e| Error::ours(format!("the log broke off: {e}")))?;
+        let frame =
+            frame.map_err(|e| Error::ours(format!("the log stream was interrupted: {e}")))?;
         if let Ok(data) = frame.into_data() {
             lines.push(command.common.output, &data)?;
         }
@@ -67,7 +68,7 @@ fn path(command: &Command) -> String {
     path + &format!("&follow={}&previous={}", command.follow, command.previous)
 }
 
-/// The beginning of a line whose end has not come yet.
+/// Buffers an incomplete line.
 #[derive(Default)]
 struct Lines(Vec<u8>);
 

@@ -18,8 +18,8 @@ pub(crate) async fn remove(common: &Common, server: &str) -> Result<(), Error> {
     output::print(common.output, &gone, |gone| {
         let Member { id, address, .. } = gone;
         format!(
-            "server {id} at {address} is not a member any more; if it still runs, stop it and remove \
-             its folder\n"
+            "server {id} at {address} is no longer a member; if it is still running, stop it and remove its \
+             directory\n"
         )
     })
 }

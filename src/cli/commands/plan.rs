@@ -15,7 +15,7 @@ use crate::{
 pub(crate) struct Command {
     /// Branch, tag or commit of the repository that the cluster follows
     revision: String,
-    /// Merge the revision into the commit that runs first, as for a plan note on a branch
+    /// First merge the revision into the applied commit, as for the plan note on a branch
     #[arg(long)]
     merged: bool,
     #[command(flatten)]
@@ -29,6 +29,6 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     output::print(command.common.output, &report, plan_text)?;
     match report.problems.len() {
         0 => Ok(()),
-        n => Err(Error::no(format!("it would be refused: {}", count_of(n, "problem")))),
+        n => Err(Error::no(format!("the commit would be rejected: {}", count_of(n, "problem")))),
     }
 }

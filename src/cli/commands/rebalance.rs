@@ -9,7 +9,7 @@ use crate::{
     report::{MoveLine, RebalanceReport},
 };
 
-/// The longest time in which a workload gets all its pods again.
+/// The maximum time to wait for all pods of a workload to be ready again.
 const READY_MAX: Duration = Duration::from_secs(600);
 
 /// The time between two checks of the workloads' pods.
@@ -17,18 +17,18 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Move pods to nodes that joined later
 ///
-/// Pods are evicted as by `kubectl drain`, and their workloads create new pods, which get better
-/// nodes. PodDisruptionBudgets are respected, and the next pod only moves when every workload has
-/// all its pods again.
+/// Pods are evicted as by `kubectl drain`, and their replacements are scheduled on better nodes.
+/// PodDisruptionBudgets are respected, and the next pod moves only after every workload has all its
+/// pods again.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     /// Print the pods that would move, without moving them
     #[arg(long)]
     dry_run: bool,
-    /// Also move the only pod of a workload, which is unavailable in the meantime
+    /// Also move the only pod of a workload, which makes it temporarily unavailable
     #[arg(long)]
     singles: bool,
-    /// Number of pods that move at once, each of another workload
+    /// Number of pods to move concurrently, each from a different workload
     #[arg(long, value_name = "NUMBER", default_value_t = 1,
         value_parser = clap::value_parser!(u16).range(1..))]
     at_once: u16,
@@ -47,8 +47,8 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     output::print(command.common.output, &report, text::rebalance)
 }
 
-/// Moves at most `most` pods, and returns the pods that moved. The server is asked again after each
-/// step, because it then knows the new nodes of the earlier pods.
+/// Moves at most `most` pods and returns those that moved. The server is queried again after each
+/// step, because it then knows where the earlier pods were scheduled.
 async fn move_pods(
     client: &Client,
     path: &str,
@@ -68,20 +68,23 @@ async fn move_pods(
             touched.insert(line.workload.clone());
             match evict(client, &line).await {
                 Ok(()) => {
-                    output::say(&format!("{}/{} leaves {}", line.namespace, line.pod, line.from));
+                    output::say(&format!(
+                        "evicted {}/{} from {}",
+                        line.namespace, line.pod, line.from
+                    ));
                     gone.push(line);
                 }
-                // Another eviction used up the budget, or the pod is gone: the others may still
+                // Another eviction used up the budget, or the pod was deleted. The others may still
                 // move.
                 Err(error) => {
-                    output::say(&format!("{}/{} stays: {error}", line.namespace, line.pod));
+                    output::say(&format!("cannot evict {}/{}: {error}", line.namespace, line.pod));
                 }
             }
         }
     }
 }
 
-/// The first pods to move, each of another workload.
+/// The first pods to move, each from a different workload.
 fn batch(moves: Vec<MoveLine>, most: usize) -> Vec<MoveLine> {
     let mut workloads = BTreeSet::new();
     let first = moves.into_iter().filter(|line| workloads.insert(line.workload.clone()));
@@ -109,9 +112,10 @@ async fn settled(
         Ok(report) => report,
         Err(_) => {
             let seconds = READY_MAX.as_secs();
-            let text = format!("{} lacks pods after {seconds} s", lacking.join(", "));
+            let text =
+                format!("pods of {} are still not ready after {seconds} s", lacking.join(", "));
             Err(Error::no(text)
-                .hint("nothing more is moved; `mainstay why` says what it waits for"))
+                .hint("no more pods will be moved; run `mainstay why` to find the cause"))
         }
     }
 }

@@ -12,18 +12,17 @@ use crate::{
     report::{PlanReport, plan_text},
 };
 
-/// Seconds that a push waits for the cluster's answer. After that the push is accepted: a cluster
-/// that cannot be reached must not keep people from committing.
-const ANSWER_SECONDS_MAX: u64 = 30;
+/// Seconds that a push waits for the cluster's response. After that the push is accepted: an
+/// unreachable cluster must not block commits.
+const RESPONSE_SECONDS_MAX: u64 = 30;
 
-/// Most lines of a plan that are shown to the person who pushes.
+/// Maximum lines of a plan shown to the user who pushes.
 const LINES_MAX: usize = 60;
 
 /// The id that Git writes for a missing ref.
 const NOTHING: &str = "0000000000000000000000000000000000000000";
 
-/// Check a push in a pre-receive hook: print its changes, and refuse the push when the cluster
-/// would refuse it
+/// Check a push in a pre-receive hook: print its changes, and reject it if the cluster would
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     /// The branch that the cluster follows
@@ -52,7 +51,9 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let plan = match validate(command, &update).await {
         Ok(plan) => plan,
         Err(why) => {
-            say(&format!("{why}\nit is judged once it is pushed: see mainstay status\n"));
+            say(&format!(
+                "{why}\nthe commit will be validated after the push; see mainstay status\n"
+            ));
             return Ok(());
         }
     };
@@ -60,7 +61,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     match plan.problems.len() {
         0 => Ok(()),
         _ if command.warn => {
-            say("the cluster will refuse this commit\n");
+            say("the cluster will reject this commit\n");
             Ok(())
         }
         _ => Err(Error { kind: Kind::No, message: refusal(plan.problems.len()), hint: None }),
@@ -69,7 +70,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
 
 fn refusal(problems: usize) -> String {
     let problems = count_of(problems, "problem");
-    format!("the cluster would refuse this commit: {problems}; mend it and push again")
+    format!("the cluster would reject this commit: {problems}; fix it and push again")
 }
 
 /// The update of the wanted branch in a line; `None` for another branch, and when the branch is
@@ -86,7 +87,7 @@ fn update(line: &str, wanted: &str) -> Option<Update> {
     })
 }
 
-/// Asks the cluster for the plan of a push; the error says why there is no plan.
+/// Requests the plan for a push from the cluster; the error explains why there is none.
 async fn validate(command: &Command, update: &Update) -> Result<PlanReport, String> {
     let path = |name: &str| std::env::var_os(name).map(PathBuf::from);
     let dir = path("GIT_DIR").unwrap_or_else(|| PathBuf::from("."));
@@ -99,14 +100,14 @@ async fn validate(command: &Command, update: &Update) -> Result<PlanReport, Stri
     let pack = match packed {
         Ok(pack) => pack,
         Err(git::Error::Oversized { .. }) => {
-            return Err(format!("it is larger than {} MiB", PUSH_BYTES_MAX >> 20));
+            return Err(format!("the push is larger than {} MiB", PUSH_BYTES_MAX >> 20));
         }
-        Err(error) => return Err(format!("it cannot be read: {error}")),
+        Err(error) => return Err(format!("cannot read the push: {error}")),
     };
     let old = update.old.as_ref().map(|old| format!("&old={old}")).unwrap_or_default();
     let path = format!("/mainstay/v1/receive?new={}{old}", update.new);
     let client = Client::find(&command.common).map_err(|e| e.message)?;
-    client.upload(&path, pack, ANSWER_SECONDS_MAX).await.map_err(|e| e.message)
+    client.upload(&path, pack, RESPONSE_SECONDS_MAX).await.map_err(|e| e.message)
 }
 
 /// The first lines of a plan, and the number of the others.
@@ -119,8 +120,8 @@ fn bounded(text: &str) -> String {
     kept
 }
 
-/// Prints a message that Git shows to the person who pushes, each line behind `remote:`. A closed
-/// stderr is ignored: nobody could read a message about it.
+/// Prints a message that Git shows to the user who pushes, with each line prefixed by `remote:`. A
+/// closed stderr is ignored, since the error could not be reported.
 fn say(text: &str) {
     let lines: String = text.lines().map(|line| format!("mainstay: {line}\n")).collect();
     drop(std::io::stderr().write_all(crate::model::text::printable(&lines).as_bytes()));

@@ -13,9 +13,9 @@ use crate::{
 /// Roll back to the last commit whose rollout succeeded, or to a given commit
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Commit to roll back to; by default the last one whose rollout succeeded
+    /// Commit to roll back to. Defaults to the last commit whose rollout succeeded
     revision: Option<String>,
-    /// Show the target and the changes, and change nothing
+    /// Show the target and the changes without applying them
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -37,7 +37,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         output::say(preview_text(&preview).trim_end());
     }
     if is_rejected {
-        return Err(Error::no("the rollback would be rejected, and nothing was changed"));
+        return Err(Error::no("the rollback would be rejected; nothing was changed"));
     }
     if command.dry_run {
         return Ok(());
@@ -48,7 +48,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     };
     output::print(command.common.output, &report, |report| format!("{}\n", report.commit))?;
     if report.nothing_to_do.is_none() {
-        let state = if report.unpushed { "applied, and not pushed yet" } else { "pushed" };
+        let state = if report.unpushed { "applied but not pushed yet" } else { "pushed" };
         output::say(&format!("{state}; follow it with: mainstay wait --commit {}", report.commit));
     }
     Ok(())

@@ -17,29 +17,29 @@ use crate::{
 /// The file that names the recipients of a repository's sealed files, in the format of SOPS.
 const RULES_FILE: &str = ".sops.yaml";
 
-/// Most bytes of a manifest that is sealed; the cluster reads no larger manifest.
+/// Maximum size of a manifest to seal, in bytes; the cluster does not read larger manifests.
 const FILE_BYTES_MAX: u64 = crate::render::BYTES_MAX as u64;
 
-/// Encrypt the values of Secrets in a manifest, so that the manifest may be committed
+/// Encrypt the Secret values in a manifest so that it can be committed
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     /// Manifest to seal
     #[arg(required_unless_present = "keygen")]
     file: Option<PathBuf>,
-    /// Write the sealed manifest back instead of printing it
+    /// Overwrite the file instead of printing the sealed manifest
     #[arg(long)]
     in_place: bool,
-    /// Recipient that can open the values (age1…); may be given several times; when absent, the
-    /// recipients in .sops.yaml, or else the cluster
+    /// Encrypt for this recipient (age1…). Can be repeated. Defaults to the recipients in
+    /// .sops.yaml, or else the cluster's
     #[arg(long = "recipient")]
     recipients: Vec<String>,
-    /// Encrypt the values below keys that match this regular expression
+    /// Encrypt the values under keys that match this regular expression
     #[arg(long)]
     encrypted_regex: Option<String>,
-    /// Write a new private key to this file instead, and print its recipient
+    /// Instead of sealing, write a new private key to this file and print its recipient
     #[arg(long, value_name = "KEY_FILE", conflicts_with_all = ["file", "in_place", "recipients"])]
     keygen: Option<PathBuf>,
-    /// Folder of the cluster (endpoints.json and pki); ~/.mainstay when absent
+    /// Cluster directory (endpoints.json and pki). Defaults to ~/.mainstay
     #[arg(long, env = "MAINSTAY_DIR")]
     dir: Option<PathBuf>,
 }
@@ -48,14 +48,13 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     if let Some(path) = &command.keygen {
         let recipient = new_key(path)?;
         output::say(&format!(
-            "the private key is in {}\n\
-             for sealed Secrets: name it on every server as source.decryption.ageKeyFile\n\
-             for backups: keep it away from the servers and from the backups",
+            "wrote the private key to {}\nfor sealed Secrets: set it as source.decryption.ageKeyFile on every \
+             server\nfor backups: store it separately from the servers and the backups",
             path.display()
         ));
         return output::write(format!("{recipient}\n").as_bytes());
     }
-    let file = command.file.as_deref().ok_or_else(|| Error::yours("which file?"))?;
+    let file = command.file.as_deref().ok_or_else(|| Error::yours("no file specified"))?;
     let text = read(file)?;
     let creation_rule = rules_for(file)?.unwrap_or_default();
     let rule = match &command.encrypted_regex {
@@ -80,8 +79,9 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     };
     let sealed = sops::seal(&text, &order).map_err(|fault| match fault {
         Fault::File(_) | Fault::Empty(_) => Error::yours(fault.to_string()),
-        Fault::Recipient(_) => Error::yours(fault.to_string())
-            .hint("give one with --recipient, or name it in .sops.yaml"),
+        Fault::Recipient(_) => {
+            Error::yours(fault.to_string()).hint("specify one with --recipient or in .sops.yaml")
+        }
     })?;
     if !command.in_place {
         return output::write(sealed.as_bytes());
@@ -91,17 +91,20 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes a private key and returns its recipient; an existing file is an error.
+/// Generates a private key and returns its recipient. Fails if the file exists.
 pub(crate) fn new_key(path: &Path) -> Result<String, Error> {
     if path.exists() {
-        return Err(Error::yours(format!("{} exists; it was not overwritten", path.display())));
+        return Err(Error::yours(format!(
+            "{} already exists and was not overwritten",
+            path.display()
+        )));
     }
     let (text, recipient) = sops::generate(&machine::now().to_string());
     machine::write(path, text.as_bytes())?;
     Ok(recipient)
 }
 
-/// The path of the private key in a cluster's folder; makes the key when there is none.
+/// The path of the private key in a cluster directory. Generates the key if it is missing.
 pub(crate) fn own_key(dir: &Path) -> Result<PathBuf, Error> {
     let path = dir.join(OWN_KEY);
     if !path.exists() {
@@ -112,15 +115,15 @@ pub(crate) fn own_key(dir: &Path) -> Result<PathBuf, Error> {
 
 /// The recipients of the cluster's own keys.
 async fn of_cluster(dir: Option<PathBuf>) -> Result<Vec<String>, Error> {
-    let hint = "give a recipient with --recipient, or name it in .sops.yaml";
+    let hint = "specify a recipient with --recipient or in .sops.yaml";
     let common = crate::cli::Common { dir, output: Format::Text };
     let client = Client::find(&common).map_err(|error| error.hint(hint))?;
     let recipients: Vec<String> = client.get("/mainstay/v1/recipients").await?;
     match recipients.is_empty() {
         false => Ok(recipients),
-        true => Err(Error::no("the cluster has no key to open what is sealed").hint(
-            "make one with `mainstay seal --keygen age.key`, and name it on every server as \
-             source.decryption.ageKeyFile",
+        true => Err(Error::no("the cluster has no key to decrypt sealed values").hint(
+            "create one with `mainstay seal --keygen age.key`, and set it as source.decryption.ageKeyFile on \
+             every server",
         )),
     }
 }
@@ -129,7 +132,9 @@ fn read(path: &Path) -> Result<String, Error> {
     let wrong = |why: String| Error::yours(format!("{}: {why}", path.display()));
     let size = std::fs::metadata(path).map_err(|e| wrong(e.to_string()))?.len();
     if size > FILE_BYTES_MAX {
-        return Err(wrong(format!("it has {size} bytes, more than {FILE_BYTES_MAX}")));
+        return Err(wrong(format!(
+            "the file is {size} bytes, which exceeds the limit of {FILE_BYTES_MAX}"
+        )));
     }
     let bytes = std::fs::read(path).map_err(|e| wrong(e.to_string()))?;
     match text::decode(&bytes) {
@@ -138,7 +143,7 @@ fn read(path: &Path) -> Result<String, Error> {
     }
 }
 
-/// Replaces a file in one step, so that a failure leaves the old file and not half a manifest.
+/// Replaces a file atomically, so that a failure leaves the old file instead of a partial manifest.
 fn write_back(path: &Path, text: &str) -> Result<(), Error> {
     use std::io::Write as _;
     let replaced = || -> std::io::Result<()> {
@@ -160,7 +165,7 @@ struct Rules {
     creation_rules: Vec<CreationRule>,
 }
 
-/// The way in which files of some paths are sealed.
+/// How files that match a path pattern are sealed.
 #[derive(Clone, Debug, Default, Deserialize)]
 struct CreationRule {
     #[serde(default)]
@@ -181,7 +186,7 @@ struct KeyGroup {
     age: Recipients,
 }
 
-/// Recipients as a list, or as text with commas between them.
+/// Recipients as a list or a comma-separated string.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(untagged)]
 enum Recipients {
@@ -224,7 +229,9 @@ fn rule_of(text: &str, path: &str) -> Result<Option<CreationRule>, String> {
     let rules: Rules = read_yaml(text.as_bytes())?;
     for rule in rules.creation_rules {
         let regex = regex::Regex::new(&rule.path_regex);
-        let regex = regex.map_err(|_| format!("path_regex: {:?} is none", rule.path_regex))?;
+        let regex = regex.map_err(|_| {
+            format!("path_regex: {:?} is not a valid regular expression", rule.path_regex)
+        })?;
         if regex.is_match(path) {
             return Ok(Some(rule));
         }
@@ -248,7 +255,7 @@ creation_rules:
 stores: {yaml: {indent: 2}}
 ";
 
-    /// What must not happen: a file that is sealed for other recipients than the repository names.
+    /// A file must be sealed only for the recipients that the repository specifies.
     #[test]
     fn first_matching_sops_creation_rule_applies() {
         let check = |path: &str| {

@@ -34,14 +34,14 @@ const READY_SECONDS_MAX: u64 = 60;
 /// Run a control-plane server
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Folder of the server: keys, log, mirror
+    /// Server directory: keys, Raft log and Git mirror
     #[arg(long, env = "MAINSTAY_DIR", global = true)]
     dir: Option<PathBuf>,
-    /// Return when the server is ready and leave it running
+    /// Run in the background, and return once the server is ready
     #[arg(long, global = true)]
     detach: bool,
-    /// Start once on a damaged log that no other server can repair, without its lost entries:
-    /// acknowledged writes may be gone
+    /// Start once from a damaged Raft log that no other server can repair, without its lost
+    /// entries. Acknowledged writes may be lost
     #[arg(long)]
     accept_loss: bool,
     #[command(subcommand)]
@@ -50,41 +50,40 @@ pub(crate) struct Command {
 
 #[derive(clap::Subcommand, Debug)]
 enum ServerSubcommand {
-    /// Join the servers of a cluster and run
+    /// Join a cluster as a server and run it
     Join {
-        /// Address and port of a server of the cluster
+        /// Address and port of any server in the cluster
         server: String,
-        /// Token that `mainstay token create --for server` printed
+        /// Join token from `mainstay token create --for server`
         #[arg(long)]
         token: String,
-        /// Hash of the CA's key, printed with the token
+        /// Hash of the CA key, printed with the token
         #[arg(long)]
         ca_hash: String,
-        /// Address and port that others dial to reach this server
+        /// Address and port that other hosts use to reach this server
         #[arg(long)]
         advertise: Option<SocketAddr>,
-        /// Configuration file; the source and the cluster-wide settings that it omits are taken
-        /// from the cluster
+        /// Configuration file. If it omits the source or cluster-wide settings, they are taken from
+        /// the cluster
         #[arg(long)]
         config: Option<PathBuf>,
-        /// Take the place of this lost server: its address or id, as `mainstay server list` prints
-        /// them
+        /// Replace this lost server, given by its address or ID as shown by `mainstay server list`
         #[arg(long, value_name = "SERVER")]
         replace: Option<String>,
     },
-    /// Stop the server that runs in the folder
+    /// Stop the server running in the directory
     Stop,
-    /// List the servers with their states, and how many more may be lost
+    /// List the servers, their states, and how many more failures the cluster can tolerate
     List {
-        /// Format of the output
+        /// Output format
         #[arg(short, long, value_enum, default_value = "text")]
         output: Format,
     },
     /// Remove a lost server from the cluster
     Remove {
-        /// Address or id of the server, as `mainstay server list` prints them
+        /// Address or ID of the server, as shown by `mainstay server list`
         server: String,
-        /// Format of the output
+        /// Output format
         #[arg(short, long, value_enum, default_value = "text")]
         output: Format,
     },
@@ -96,7 +95,7 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
         Some(ServerSubcommand::Stop) => {
             return match background::stop(&dir, PID)? {
                 true => Ok(()),
-                false => Err(Error::no(format!("no server runs in {}", dir.display()))),
+                false => Err(Error::no(format!("no server is running in {}", dir.display()))),
             };
         }
         Some(ServerSubcommand::List { output }) => {
@@ -129,7 +128,7 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
     machine::runtime()?.block_on(serve(&dir, command.accept_loss))
 }
 
-/// Runs the server of a folder until the process is asked to end.
+/// Runs the server in a directory until the process receives a termination signal.
 pub(crate) fn foreground(dir: &Path) -> Result<(), Error> {
     crate::cli::daemon::log::start();
     machine::runtime()?.block_on(serve(dir, false))
@@ -158,7 +157,7 @@ async fn serve(dir: &Path, accept_loss: bool) -> Result<(), Error> {
         let limit = Duration::from_secs(READY_SECONDS_MAX);
         match tokio::time::timeout(limit, led).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(Error::ours("the log has stopped; see the lines above")),
+            Ok(Err(_)) => Err(Error::ours("Raft has stopped; see the log above")),
             Err(_) => {
                 tracing::warn!(event = "no leader yet", seconds = READY_SECONDS_MAX);
                 Ok(())
@@ -212,12 +211,12 @@ async fn join_cluster(
 ) -> Result<(), Error> {
     let keys = KeyFiles::new(dir.join(PKI));
     if keys.has("server") {
-        let text = format!("{} belongs to a cluster already", dir.display());
+        let text = format!("{} already belongs to a cluster", dir.display());
         return Err(Error::yours(text).hint("start its server with `mainstay server`"));
     }
     // Before the token is used up.
     check_settings(&config).map_err(|e| Error::yours(format!("{:#}", anyhow::Error::from(e))))?;
-    let progress = Progress::begin(&format!("joining at {}", credentials.server));
+    let progress = Progress::begin(&format!("joining the cluster at {}", credentials.server));
     let warnings = join::server::join(dir, credentials, replaces, config).await?;
     drop(progress);
     warnings.iter().for_each(|warning| output::say(&format!("warning: {warning}")));
@@ -245,8 +244,8 @@ pub(crate) fn advertise_at(
         return;
     }
     output::say(&format!(
-        "the server listens on port {} and says that it is reached at {at}: set `listen` in \
-         {CONFIG} when nothing passes connections on",
+        "the server listens on port {} but advertises {at}; set `listen` in {CONFIG} unless a proxy forwards the \
+         connections",
         config.listen.port()
     ));
 }
@@ -256,7 +255,7 @@ pub(crate) fn read_config(path: &Path) -> Result<ServerConfig, Error> {
     let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
     let bytes = fs::read(path).map_err(|e| {
         wrong(e.to_string())
-            .hint("`mainstay init` begins a cluster, `mainstay server join` joins one")
+            .hint("create a cluster with `mainstay init`, or join one with `mainstay server join`")
     })?;
     read_yaml(&bytes).map_err(wrong)
 }
@@ -265,7 +264,7 @@ pub(crate) fn read_config(path: &Path) -> Result<ServerConfig, Error> {
 mod tests {
     use super::*;
 
-    /// What must not happen: a kubeconfig with a port on which no server listens.
+    /// A kubeconfig must not point to a port that no server listens on.
     #[test]
     fn listen_port_defaults_to_the_local_advertise_port() {
         let port = |at: &str, has_config_file: bool| {

@@ -11,30 +11,30 @@ use crate::{
     sim::{self, Coverage, Failure},
 };
 
-/// Longest time for which the script of a failure is made shorter.
+/// Maximum time spent minimizing the script of a failure.
 const SHORTEN_MAX: Duration = Duration::from_secs(300);
 
-/// Run random simulated clusters and look for a broken guarantee
+/// Run randomized cluster simulations to find violated guarantees
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// The first seed
+    /// First seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Number of seeds, one after the other
+    /// Number of consecutive seeds
     #[arg(long, default_value_t = 1)]
     seeds: u64,
-    /// Virtual minutes of commits and faults for each seed
+    /// Simulated minutes of commits and faults per seed
     #[arg(long, default_value_t = 10.0)]
     minutes: f64,
-    /// Hours for which seeds run, on all processors; each failure is printed as a short script, and
-    /// at the end what the clusters went through
+    /// Run seeds on all CPUs for this many hours. Prints each failure as a minimized script, and a
+    /// coverage summary at the end
     #[arg(long, conflicts_with = "seeds")]
     hours: Option<f64>,
 }
 
 pub(crate) fn run(command: &Command) -> Result<(), Error> {
     let not_a_time =
-        |_| Error::yours(format!("--minutes {} is not a length of time", command.minutes));
+        |_| Error::yours(format!("--minutes {} is not a valid duration", command.minutes));
     let each = Duration::try_from_secs_f64(command.minutes * 60.0).map_err(not_a_time)?;
     if let Some(hours) = command.hours {
         return run_for(command, each, hours);
@@ -44,15 +44,15 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
             Ok(summary) => output::write(format!("{summary}\n").as_bytes())?,
             Err(failure) => {
                 let again = format!("mainstay sim --seed {seed} --minutes {}", command.minutes);
-                let text = format!("{failure}\n\nthe last steps:\n{}", failure.steps());
-                return Err(Error::no(text).hint(format!("again: {again}")));
+                let text = format!("{failure}\n\nlast steps:\n{}", failure.steps());
+                return Err(Error::no(text).hint(format!("to reproduce: {again}")));
             }
         }
     }
     Ok(())
 }
 
-/// What all threads have found.
+/// The combined results of all threads.
 #[derive(Default)]
 struct Total {
     /// The number of seeds that some thread has taken.
@@ -66,7 +66,7 @@ fn run_for(command: &Command, each: Duration, hours: f64) -> Result<(), Error> {
     let span = Duration::try_from_secs_f64(hours * 3600.0).ok();
     let end = span.and_then(|span| begun.checked_add(span));
     let end =
-        end.ok_or_else(|| Error::yours(format!("--hours {hours} is not a length of time")))?;
+        end.ok_or_else(|| Error::yours(format!("--hours {hours} is not a valid duration")))?;
     let total = Mutex::new(Total::default());
     let work = || {
         while Instant::now() < end {
@@ -99,15 +99,15 @@ fn run_for(command: &Command, each: Duration, hours: f64) -> Result<(), Error> {
         total.into_inner().unwrap_or_else(PoisonError::into_inner);
     let seconds = begun.elapsed().as_secs_f64();
     let rate = seeds as f64 / seconds;
-    let text = format!("{seeds} seeds in {seconds:.0} s: {rate:.1} a second\n{coverage}");
+    let text = format!("{seeds} seeds in {seconds:.0} s: {rate:.1} per second\n{coverage}");
     output::write(text.as_bytes())?;
     match failures {
         0 => Ok(()),
-        _ => Err(Error::no(format!("{failures} of {seeds} seeds broke a guarantee"))),
+        _ => Err(Error::no(format!("{failures} of {seeds} seeds violated a guarantee"))),
     }
 }
 
-/// A failure as a script that `tests/scripts` can keep. It is made shorter until `end` at most.
+/// A failure as a script for `tests/scripts`. Minimization stops at `end` at the latest.
 fn script_of(failure: &Failure, end: Instant) -> String {
     let what = failure.what.replace('\n', "\n# ");
     let until = end.min(Instant::now() + SHORTEN_MAX);

@@ -10,10 +10,10 @@ use crate::{
     report::ClusterStatus,
 };
 
-/// Show the state of the cluster and the commit that it runs
+/// Show the state of the cluster and the applied commit
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Show only the faults in this namespace, which needs rights in it alone
+    /// Show only the faults in this namespace; requires permissions only in that namespace
     #[arg(short, long)]
     namespace: Option<String>,
     #[command(flatten)]

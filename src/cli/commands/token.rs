@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     cli::{Common, Error, client::Client, output},
     controllers::cluster::token::Role,
-    server::{TokenAnswer, TokenRequest},
+    server::{JoinTokenResponse, TokenRequest},
 };
 
 /// Seconds for which a token is valid by default: a day for nodes, as with kubeadm; for a server,
@@ -13,7 +13,7 @@ use crate::{
 const NODE_SECONDS: i64 = 86_400;
 const SERVER_SECONDS: i64 = 600;
 
-/// Make tokens with which machines join
+/// Create tokens for joining hosts to the cluster
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     #[command(subcommand)]
@@ -22,16 +22,16 @@ pub(crate) struct Command {
 
 #[derive(clap::Subcommand, Debug)]
 enum TokenSubcommand {
-    /// Make a token and print the command with which a machine joins
+    /// Create a token and print the join command
     Create {
-        /// Machine that may join with the token; a server gets the keys of the cluster
+        /// Role of the host that can join with the token; a server receives the cluster's keys
         #[arg(long = "for", value_enum, default_value = "node")]
         role: For,
-        /// Seconds for which the token is valid: by default a day, for a server ten minutes (at
-        /// most an hour)
+        /// Token lifetime in seconds. Defaults to one day for nodes and ten minutes for a server
+        /// (at most one hour)
         #[arg(long)]
         ttl_seconds: Option<i64>,
-        /// How many nodes may join with the token; a server's token admits one server
+        /// Number of nodes that can join with the token; a server token is valid for one server
         #[arg(long, default_value_t = 1)]
         joins: u32,
         #[command(flatten)]
@@ -39,12 +39,12 @@ enum TokenSubcommand {
     },
 }
 
-/// The machines that a token admits.
+/// The role that a token is valid for.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 enum For {
-    /// Machines that run pods
+    /// Hosts that run pods
     Node,
-    /// One more server of the cluster
+    /// One additional server
     Server,
 }
 
@@ -57,14 +57,14 @@ impl From<For> for Role {
     }
 }
 
-/// The parts of the command with which a machine joins.
+/// The parts of a join command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct JoinParts {
     pub(crate) server: String,
     pub(crate) token: String,
     pub(crate) ca_hash: String,
-    /// The machine that the token admits: a node or a server.
+    /// The role that the token is valid for: node or server.
     #[serde(default, rename = "for")]
     pub(crate) role: Role,
 }
@@ -90,7 +90,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let (ttl_seconds, role) = (ttl_seconds.unwrap_or(usual), Role::from(*role));
     let request = TokenRequest { ttl_seconds, joins: *joins, role };
     let client = Client::find(common)?;
-    let answer: TokenAnswer = client.send("/mainstay/v1/tokens", &request).await?;
-    let TokenAnswer { server, token, ca_hash } = answer;
+    let answer: JoinTokenResponse = client.send("/mainstay/v1/tokens", &request).await?;
+    let JoinTokenResponse { server, token, ca_hash } = answer;
     output::print(common.output, &JoinParts { server, token, ca_hash, role }, JoinParts::line)
 }

@@ -5,12 +5,12 @@ use crate::{
     report::{TreeReport, tree_svg, tree_text},
 };
 
-/// Show the commit that runs, its objects, and the objects that these control, down to the pods
+/// Show the applied commit, its objects and their dependents, down to the pods
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     #[command(flatten)]
     common: Common,
-    /// Print a drawing, as an SVG file, instead of text
+    /// Print an SVG diagram instead of text
     #[arg(long, conflicts_with = "output")]
     svg: bool,
 }

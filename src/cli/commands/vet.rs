@@ -12,15 +12,15 @@ use crate::{
     model::{CommitId, Problem, text::count_of},
 };
 
-/// Check the manifests of a folder as the cluster would, without a cluster
+/// Validate the manifests in a directory offline, as the cluster would
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Folder that the cluster would read
+    /// Directory that the cluster would read
     dir: PathBuf,
-    /// Namespace that the cluster has but the folder does not; may be given several times
+    /// Namespace that exists in the cluster but not in the directory. Can be repeated
     #[arg(long = "live-namespace")]
     live_namespaces: Vec<String>,
-    /// Format of the output
+    /// Output format
     #[arg(short, long, value_enum, default_value = "text")]
     output: Format,
 }
@@ -29,12 +29,12 @@ pub(crate) struct Command {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct VetReport {
-    /// How many objects the folder holds.
+    /// The number of objects in the directory.
     pub(crate) objects: usize,
-    /// Files and folders (with `/` at the end) of other programs, which are not read.
+    /// Skipped files and directories (with a trailing `/`) that belong to other tools.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) left_alone: Vec<String>,
-    /// The problems for which the commit would be refused.
+    /// The problems for which the commit would be rejected.
     pub(crate) problems: Vec<Problem>,
     /// Warnings for the commit's author.
     pub(crate) warnings: Vec<Problem>,
@@ -63,18 +63,18 @@ fn vet(dir: &Path, live_namespaces: &[String]) -> Result<VetReport, Error> {
     })
 }
 
-/// The files of a folder as a commit of the repository around the folder, and the path of the
-/// folder in this repository.
+/// The files of a directory as a commit in the enclosing repository, and the directory's path in
+/// that repository.
 ///
-/// Files that Git ignores are not part of a commit. A folder that Git ignores itself (the output of
-/// a build) is checked by itself, without the repository.
+/// Files that Git ignores are not part of a commit. A directory that is itself ignored (such as
+/// build output) is checked on its own, without the repository.
 fn drafted(dir: &Path) -> git::Result<(Worktree, CommitId, String)> {
     let (top, folder) = repository(dir);
     let nobody = Person { name: "you".into(), email: "you@localhost".into(), at: machine::now() };
     let around = Worktree::discover(&top).ok().flatten();
     let around = match around {
         Some(desk) if desk.ignores(&folder) => None,
-        // Git may refuse the repository: it belongs to another user, or a merge is not finished.
+        // Git may reject the repository: it belongs to another user, or a merge is in progress.
         Some(desk) => desk.draft(&nobody).ok().map(|commit| (desk, commit)),
         None => {
             let desk = Worktree::without_repository(&top)?;
@@ -89,8 +89,8 @@ fn drafted(dir: &Path) -> git::Result<(Worktree, CommitId, String)> {
     Ok((desk, commit, String::new()))
 }
 
-/// The repository around a folder, and the path of the folder in it; the folder itself when it is
-/// in no repository.
+/// The repository that contains a directory, and the directory's path in it; the directory itself
+/// if it is not in a repository.
 fn repository(dir: &Path) -> (PathBuf, String) {
     let whole = || (dir.to_owned(), String::new());
     let Ok(full) = dir.canonicalize() else { return whole() };
@@ -103,7 +103,7 @@ fn repository(dir: &Path) -> (PathBuf, String) {
     }
 }
 
-/// Problems with paths from the checked folder.
+/// Makes the paths of problems relative to the checked directory.
 fn below(prefix: &str, mut problems: Vec<Problem>) -> Vec<Problem> {
     for problem in &mut problems {
         problem.file = inside(prefix, &problem.file).to_owned();
@@ -111,7 +111,7 @@ fn below(prefix: &str, mut problems: Vec<Problem>) -> Vec<Problem> {
     problems
 }
 
-/// A path in a repository, as a path from a folder of this repository.
+/// Makes a repository path relative to a directory in that repository.
 fn inside<'a>(folder: &str, path: &'a str) -> &'a str {
     let rest = path.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/'));
     rest.unwrap_or(path)

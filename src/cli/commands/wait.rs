@@ -17,17 +17,17 @@ use crate::{
 
 /// Longest wait of one request; the next request finds the new leader when a server stops.
 const STEP_SECONDS_MAX: u64 = 30;
-/// The same while somebody looks at what the commit waits for.
+/// The same limit while progress is shown on a terminal.
 const SHOWN_STEP_SECONDS_MAX: u64 = 2;
-/// Seconds that the client waits longer than the server, for the transport of the answer.
+/// Extra seconds that the client waits beyond the server's timeout, for the response to arrive.
 const SLACK_SECONDS: u64 = 5;
-/// Time between two requests to a cluster that does not answer.
+/// Interval between requests to an unresponsive cluster.
 const RETRY_EVERY: Duration = Duration::from_millis(500);
 
 /// Wait until a commit, or a later commit, is healthy
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// The full id of the commit
+    /// Full commit ID
     #[arg(long)]
     commit: String,
     /// Source that the commit belongs to
@@ -36,7 +36,7 @@ pub(crate) struct Command {
     /// Wait only for the workloads and hooks that the commit changed
     #[arg(long)]
     rollout: bool,
-    /// Longest time to wait: 60s, 5m
+    /// Maximum time to wait, such as 60s or 5m
     #[arg(long, default_value = "60s", value_parser = duration)]
     timeout: Duration,
     #[command(flatten)]
@@ -45,8 +45,8 @@ pub(crate) struct Command {
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let commit = CommitId::parse(&command.commit).ok_or_else(|| {
-        Error::yours(format!("{:?} is not a full commit id", command.commit))
-            .hint("git rev-parse prints it: mainstay wait --commit $(git rev-parse HEAD)")
+        Error::yours(format!("{:?} is not a full commit ID", command.commit))
+            .hint("get it with git rev-parse: mainstay wait --commit $(git rev-parse HEAD)")
     })?;
     let client = Client::find(&command.common)?;
     let progress = Progress::begin(&format!("waiting for {}", commit.short()));
@@ -64,8 +64,8 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     }
 }
 
-/// Asks until the commit is healthy or has failed, or until the time is over. A request that fails
-/// because a server stops is sent again.
+/// Polls until the commit is healthy or has failed, or the timeout expires. A request that fails
+/// because a server stops is retried.
 async fn until(
     client: &Client,
     commit: &CommitId,
@@ -89,7 +89,7 @@ async fn until(
         match report {
             Ok(report) if report.outcome != WaitOutcome::Pending || over => return Ok(report),
             Ok(report) => {
-                // Who may not read Events waits all the same.
+                // A user without permission to read Events can still wait.
                 let pulls = pulls::under_way(client).await.unwrap_or_default();
                 progress.say(&obstacle(&report, &pulls));
             }
@@ -119,7 +119,7 @@ fn obstacle(report: &WaitReport, pulls: &[(String, String)]) -> String {
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
-    let wrong = || format!("{text:?} is not a time: write 60s, 5m or 1h");
+    let wrong = || format!("invalid duration {text:?}; use a value such as 60s, 5m or 1h");
     let number: u64 = number.parse().map_err(|_| wrong())?;
     let milliseconds = match unit {
         "ms" => 1,

@@ -10,21 +10,21 @@ use crate::{
     report::WhyStep,
 };
 
-/// Explain the state of an object, from its containers to the line of the file and its author
+/// Explain the state of an object, from its containers to the manifest line and its author
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Kind and name: deployment/web, pod/web-1, svc/web, node/n1
+    /// Kind and name, such as deployment/web, pod/web-1, svc/web or node/n1
     object: String,
     /// Namespace of the object
     #[arg(short, long, default_value = "default")]
     namespace: String,
-    /// Say which NetworkPolicies keep the object from connecting to this one
+    /// Show which NetworkPolicies block connections from the object to this destination
     #[arg(long, value_name = "OBJECT")]
     to: Option<String>,
-    /// Namespace of that object, when it is another one
+    /// Namespace of the destination, if different
     #[arg(long, requires = "to")]
     to_namespace: Option<String>,
-    /// Port of its pods
+    /// Port on the destination's pods
     #[arg(long, requires = "to")]
     port: Option<u16>,
     /// Protocol of the connection: tcp, udp or sctp

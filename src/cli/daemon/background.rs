@@ -1,5 +1,5 @@
-//! Processes in the background: `detach` starts a process and waits until it is ready, `stop` ends
-//! a process by its id.
+//! Background processes: `detach` starts a process and waits until it is ready, and `stop`
+//! terminates a process by its ID.
 
 use std::{
     ffi::OsString,
@@ -23,7 +23,7 @@ use crate::cli::{Error, output, output::progress::Progress};
 /// Seconds that a process may take to stop.
 const STOP_SECONDS_MAX: u64 = 30;
 
-/// Lines of the log that are shown when a process ended before it was ready.
+/// Number of log lines shown when a process exits before it is ready.
 const LAST_LINES: usize = 8;
 
 /// Starts this program again with `args` in a process group of its own, with stderr appended to
@@ -37,7 +37,7 @@ pub(crate) fn detach(dir: &Path, log: &str, args: &[OsString]) -> Result<(), Err
     fs::create_dir_all(dir).map_err(ours(&dir.display().to_string()))?;
     let log_path = dir.join(log);
     let log_file = log_file::open(&log_path).map_err(ours(&log_path.display().to_string()))?;
-    let program = std::env::current_exe().map_err(ours("this program"))?;
+    let program = std::env::current_exe().map_err(ours("cannot locate the mainstay binary"))?;
     let mut child = Command::new(program)
         .args(args)
         .env(log_file::VARIABLE, &log_path)
@@ -46,17 +46,22 @@ pub(crate) fn detach(dir: &Path, log: &str, args: &[OsString]) -> Result<(), Err
         .stderr(log_file)
         .process_group(0)
         .spawn()
-        .map_err(ours("start"))?;
-    let progress = Progress::begin(&format!("starting; its log is {}", log_path.display()));
+        .map_err(ours("cannot start the background process"))?;
+    let progress = Progress::begin(&format!("starting; logging to {}", log_path.display()));
     let mut first_line = String::new();
     if let Some(stdout) = child.stdout.take() {
-        BufReader::new(stdout).read_line(&mut first_line).map_err(ours("its first line"))?;
+        BufReader::new(stdout)
+            .read_line(&mut first_line)
+            .map_err(ours("cannot read the output of the background process"))?;
     }
     drop(progress);
     if first_line.trim().is_empty() {
-        let status = child.wait().map_err(ours("its end"))?;
-        let text = format!("it ended before it was ready ({status}):\n{}", last_lines(&log_path));
-        return Err(Error::ours(text).hint(format!("all it said is in {}", log_path.display())));
+        let status = child.wait().map_err(ours("cannot wait for the background process"))?;
+        let text = format!(
+            "the process exited before it was ready ({status}):\n{}",
+            last_lines(&log_path)
+        );
+        return Err(Error::ours(text).hint(format!("see the full log in {}", log_path.display())));
     }
     output::write(first_line.as_bytes())
 }
@@ -71,10 +76,10 @@ fn last_lines(path: &Path) -> String {
     lines[lines.len().saturating_sub(LAST_LINES)..].join("\n")
 }
 
-/// The file with the id of a running process; removed when the process ends in order.
+/// The PID file of a running process; removed on a clean exit.
 ///
-/// The process holds a lock on the file for as long as it runs, however it ends: the id alone may
-/// belong to another process by now.
+/// The process holds a lock on the file for as long as it runs, however it exits: the PID alone may
+/// have been reused by another process.
 pub(crate) struct PidFile {
     path: PathBuf,
     /// Holds the lock until it is closed.
@@ -93,7 +98,7 @@ impl PidFile {
             Ok(()) => {}
             Err(fs::TryLockError::WouldBlock) => {
                 let number = number_in(&mut file).map(|n| n.to_string()).unwrap_or_default();
-                let text = format!("process {number} runs in {} already", dir.display());
+                let text = format!("process {number} is already running in {}", dir.display());
                 return Err(Error::yours(text).hint("stop it first"));
             }
             Err(fs::TryLockError::Error(e)) => return Err(ours(e)),
@@ -127,8 +132,8 @@ fn number_in(file: &mut fs::File) -> Option<i32> {
     text.trim().parse().ok()
 }
 
-/// Asks the process whose id is in `dir`/`name` to end, and waits until it has ended. Returns
-/// whether there was such a process.
+/// Signals the process whose ID is in `dir`/`name` to terminate, and waits until it has exited.
+/// Returns whether there was such a process.
 pub(crate) fn stop(dir: &Path, name: &str) -> Result<bool, Error> {
     let path = dir.join(name);
     let Some(pid) = running(&path) else { return Ok(false) };
@@ -139,8 +144,8 @@ pub(crate) fn stop(dir: &Path, name: &str) -> Result<bool, Error> {
     let deadline = Instant::now() + Duration::from_secs(STOP_SECONDS_MAX);
     while running(&path) == Some(pid) {
         if Instant::now() > deadline {
-            let text = format!("process {pid} did not end within {STOP_SECONDS_MAX} s");
-            return Err(Error::ours(text).hint(format!("its log is in {}", dir.display())));
+            let text = format!("process {pid} did not exit within {STOP_SECONDS_MAX} s");
+            return Err(Error::ours(text).hint(format!("see its log in {}", dir.display())));
         }
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -164,7 +169,7 @@ mod tests {
         let held = PidFile::take(dir.path(), "x.pid").unwrap();
         assert_eq!(running(&path), Some(std::process::id().cast_signed()));
         let again = PidFile::take(dir.path(), "x.pid").err().unwrap();
-        assert!(again.message.contains("runs in"), "{}", again.message);
+        assert!(again.message.contains("is already running in"), "{}", again.message);
         drop(held);
         assert!(!path.exists());
         assert_eq!(running(&path), None);

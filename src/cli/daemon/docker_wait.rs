@@ -1,4 +1,4 @@
-//! Waits for Docker before an agent is started in the background, where it would wait for ever.
+//! Waits for Docker before starting an agent in the background, where it would wait forever.
 
 use std::{
     io::{self, Read, Write},
@@ -15,16 +15,16 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// The time between two attempts.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// Returns once Docker answers at `socket`; an error if it does not within `patience`.
+/// Returns once Docker responds at `socket`. Fails if it does not within `patience`.
 pub(crate) fn wait(socket: &Path, patience: Duration) -> Result<(), Error> {
     let start = Instant::now();
     loop {
         let Err(error) = ping(socket) else { return Ok(()) };
         if start.elapsed() >= patience {
-            let text = format!("Docker does not answer at {}: {error}", socket.display());
+            let text = format!("Docker is not responding at {}: {error}", socket.display());
             return Err(Error::yours(text).hint(
-                "`systemctl start docker`, or set `docker` in agent.yaml; then start the agent \
-                 with `mainstay agent --detach`, without joining again",
+                "run `systemctl start docker`, or set `docker` in agent.yaml; then start the agent with `mainstay \
+                 agent --detach` (no need to join again)",
             ));
         }
         std::thread::sleep(RETRY);

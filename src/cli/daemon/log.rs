@@ -9,8 +9,8 @@ use crate::daemon::component_logs::ByPart;
 const CRATES: [&str; 9] =
     ["agent", "apiserver", "daemon", "git", "gitops", "ingress", "raft", "server", "supervisor"];
 
-/// The default filter. openraft warns several times a second of each heartbeat without an answer;
-/// `raft` reports the silent server once.
+/// The default filter. openraft warns about each unanswered heartbeat, several times per second;
+/// `raft` reports the unreachable server once.
 const USUAL: &str = "info,gotatun=warn,openraft=warn,openraft::core::heartbeat=error,\
                      openraft::replication=error,openraft::engine=error";
 

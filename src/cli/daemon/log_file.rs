@@ -1,4 +1,4 @@
-//! Bounds the log of a process that runs in the background.
+//! Limits the log size of a background process.
 
 use std::{
     fs,
@@ -8,14 +8,14 @@ use std::{
     sync::Mutex,
 };
 
-/// The variable that tells a process in which file its stderr is.
+/// The environment variable with the path of the file that stderr is redirected to.
 pub(crate) const VARIABLE: &str = "MAINSTAY_LOG_FILE";
 
-/// The size at which the file gets the ending `.1`, in place of an older one: the messages of some
-/// months.
+/// The size at which the file is rotated to `.1`, replacing the previous one; enough for a few
+/// months of messages.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
-/// The bytes between two looks at the file's size.
+/// Bytes written between checks of the file size.
 const CHECK_BYTES: usize = 64 << 10;
 
 /// Opens a log to append to it.
@@ -29,9 +29,9 @@ pub(crate) fn stderr() -> Mutex<impl Write> {
 }
 
 struct Stderr {
-    /// The file behind stderr, when it is this process's task to bound it.
+    /// The file that stderr is redirected to, if this process is responsible for rotating it.
     path: Option<PathBuf>,
-    /// The bytes since the last look at its size.
+    /// Bytes written since the last size check.
     unchecked: usize,
 }
 
@@ -40,7 +40,7 @@ impl Write for Stderr {
         if let Some(path) = self.path.as_deref().filter(|_| self.unchecked == 0)
             && let Err(error) = rotate(path)
         {
-            writeln!(io::stderr(), "{} cannot be begun again: {error}", path.display())?;
+            writeln!(io::stderr(), "cannot rotate {}: {error}", path.display())?;
         }
         self.unchecked =
             Some(self.unchecked + line.len()).filter(|n| *n < CHECK_BYTES).unwrap_or(0);
@@ -52,7 +52,8 @@ impl Write for Stderr {
     }
 }
 
-/// Renames the file if it is too large, and makes a new one stderr, so that it gets panics too.
+/// Rotates the file if it is too large, and redirects stderr to the new file so that it also
+/// receives panics.
 fn rotate(path: &Path) -> io::Result<()> {
     match fs::metadata(path) {
         Ok(file) if file.len() < FILE_BYTES_MAX => return Ok(()),

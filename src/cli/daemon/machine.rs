@@ -33,13 +33,13 @@ pub(crate) fn terminated() -> anyhow::Result<CancellationToken> {
     Ok(token)
 }
 
-/// Whether systemd is shutting the machine down; not where there is none.
+/// Whether systemd is shutting down the host; false without systemd.
 pub(crate) async fn shuts_down() -> bool {
     let state = tokio::process::Command::new("systemctl").arg("is-system-running").output().await;
     state.is_ok_and(|state| state.stdout.trim_ascii() == b"stopping")
 }
 
-/// The facts of the machine of a server, which others reach at this address.
+/// Information about the host of a server that is reachable at this address.
 pub(crate) fn facts(at: SocketAddr) -> anyhow::Result<MachineFacts> {
     Ok(agent::facts::find(node_name()?, at.ip(), "", Path::new("/"), at.port()))
 }
@@ -53,10 +53,11 @@ pub(crate) fn of_server(facts: &MachineFacts) -> ServerMachine {
 
 /// The runtime in which a subcommand runs its tasks.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Error> {
-    tokio::runtime::Runtime::new().map_err(|e| Error::ours(format!("no runtime: {e}")))
+    tokio::runtime::Runtime::new()
+        .map_err(|e| Error::ours(format!("cannot start the async runtime: {e}")))
 }
 
-/// Writes a file that only its owner may read, and makes its folder when there is none.
+/// Writes a file that only its owner can read, creating its directory if necessary.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     Ok(daemon::host::write(path, bytes)?)
 }

@@ -1,4 +1,4 @@
-//! What the subcommands that run a server or an agent share.
+//! Code shared by the subcommands that run a server or an agent.
 
 pub(crate) mod background;
 pub(crate) mod docker_wait;

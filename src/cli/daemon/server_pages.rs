@@ -1,5 +1,5 @@
-//! The pages that a kubelet would serve for a machine with a server and no agent, at the same
-//! paths, because scrape jobs and `kubectl top` ask every node.
+//! The kubelet endpoints for a host with a server and no agent, served at the same paths because
+//! scrape jobs and `kubectl top` query every node.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::{
     report::Sample,
 };
 
-/// The pages, and the logs of the server's parts.
+/// The endpoints, and the logs of the server's components.
 pub(crate) fn pages(facts: &MachineFacts) -> Router {
     let source = |read: fn(&MachineFacts) -> Vec<Sample>| {
         let facts = facts.clone();
@@ -54,7 +54,7 @@ pub(crate) fn pages(facts: &MachineFacts) -> Router {
         ))
         .merge(component_logs::router())
         .fallback(|| async {
-            let text = "this machine runs a server and no agent: it has no pods to enter";
+            let text = "this host runs a server but no agent, so it has no pods to connect to";
             (StatusCode::NOT_FOUND, text)
         })
 }

@@ -14,16 +14,16 @@ use crate::model::text::printable;
 /// The format in which data is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// Text for people
+    /// Human-readable text
     #[default]
     Text,
-    /// JSON for scripts
+    /// JSON
     Json,
-    /// YAML for people and scripts
+    /// YAML
     Yaml,
 }
 
-/// Prints a value in the given format; `text` makes the text for people.
+/// Prints a value in the given format; `text` produces the human-readable form.
 pub(super) fn print<T: Serialize>(
     format: Format,
     value: &T,
@@ -36,7 +36,7 @@ pub(super) fn print<T: Serialize>(
             .map_err(|e| e.to_string()),
         Format::Yaml => serde_yaml::to_string(value).map_err(|e| e.to_string()),
     };
-    write(written.map_err(|e| Error::ours(format!("cannot print: {e}")))?.as_bytes())
+    write(written.map_err(|e| Error::ours(format!("cannot format the output: {e}")))?.as_bytes())
 }
 
 /// JSON with escapes for the control characters that JSON allows in strings.
@@ -64,6 +64,6 @@ pub(super) fn write(bytes: &[u8]) -> Result<(), Error> {
 
 /// Prints a message on stderr.
 pub(super) fn say(text: &str) {
-    // A closed stderr is ignored: nobody could read a message about it.
+    // A closed stderr is ignored, since the failure could not be reported.
     drop(writeln!(io::stderr(), "{}", printable(text)));
 }

@@ -1,5 +1,5 @@
-//! Shows that a long subcommand is at work: a moving line on a terminal, and elsewhere a line for
-//! each step.
+//! Progress of a long-running subcommand: an animated line on a terminal, otherwise one line per
+//! step.
 
 use std::{io::IsTerminal as _, time::Duration};
 
@@ -7,19 +7,19 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::cli::output;
 
-/// Time between two movements of the line.
+/// Interval between animation frames.
 const TICK: Duration = Duration::from_millis(200);
 
 /// The progress of one subcommand, on stderr. The line goes away when this is dropped.
 pub(crate) struct Progress(ProgressBar);
 
 impl Progress {
-    /// Begins a step whose length nobody knows.
+    /// Starts a step of unknown length.
     pub(crate) fn begin(text: &str) -> Self {
         Self::of(ProgressBar::new_spinner(), "{spinner} {elapsed} {msg}", text)
     }
 
-    /// Begins to copy `total` bytes; `None` when their number is not known.
+    /// Starts copying `total` bytes; `None` if the size is unknown.
     pub(crate) fn copy(text: &str, total: Option<u64>) -> Self {
         match total {
             Some(total) => {
@@ -48,7 +48,7 @@ impl Progress {
         Self(bar)
     }
 
-    /// Says what the subcommand waits for now.
+    /// Shows what the subcommand is currently waiting for.
     pub(crate) fn say(&self, text: &str) {
         let text = &*crate::model::text::printable(text);
         if self.0.message() == text {

@@ -10,7 +10,7 @@ use crate::cli::{Error, client::Client};
 const BEGIN: &str = "Pulling";
 const ENDS: [&str; 2] = ["Pulled", "Failed"];
 
-/// The name of each pod that waits for an image, with the words of its node.
+/// The name of each pod that is waiting for an image, with its node's message.
 pub(crate) async fn under_way(client: &Client) -> Result<Vec<(String, String)>, Error> {
     let mut events = Vec::new();
     for reason in [BEGIN].into_iter().chain(ENDS) {

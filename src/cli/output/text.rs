@@ -1,5 +1,5 @@
-//! The text that subcommands print for people, made by pure functions from the values that
-//! `-o json` prints.
+//! The human-readable output of subcommands, produced by pure functions from the values that `-o
+//! json` prints.
 
 use crate::{
     apiserver::cli_routes::CheckLine,
@@ -51,11 +51,11 @@ fn lines_of(row: &[String]) -> Vec<Vec<String>> {
     (0..height).map(line).collect()
 }
 
-/// Most files of other programs that `vet` names, so that the line stays readable.
+/// Maximum skipped files that `vet` lists, so that the line stays readable.
 const LEFT_ALONE_MAX: usize = 10;
 
-/// Most workloads that are down, and most other faults, that `status` names: the commit and the
-/// nodes stay on the screen.
+/// Maximum unavailable workloads, and maximum other faults, that `status` lists, so that the commit
+/// and the nodes stay on the screen.
 const FAULTS_MAX: usize = 10;
 
 pub(crate) fn status(status: &ClusterStatus) -> String {
@@ -70,7 +70,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
             let details: String = details.map(|text| format!(": {text}")).collect();
             format!("{} {word}{details}\n", short(commit))
         }
-        _ => "no commit was admitted yet\n".to_owned(),
+        _ => "no commit has been applied yet\n".to_owned(),
     };
     let problems = further_problems(&status.message, &status.problems);
     problems.iter().for_each(|problem| text += &format!("  {problem}\n"));
@@ -84,7 +84,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
     for freeze in &status.freezes {
         let only = match freeze.only.as_slice() {
             [] => String::new(),
-            only => format!(", {} alone", only.join(", ")),
+            only => format!(", only {}", only.join(", ")),
         };
         text += &format!("frozen until {}{only}: {}\n", freeze.until, freeze.reason);
     }
@@ -121,7 +121,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
 fn faults(lines: &[&HealthLine]) -> String {
     let mut text: String = lines.iter().take(FAULTS_MAX).map(|l| l.sentence() + "\n").collect();
     if lines.len() > FAULTS_MAX {
-        text += &format!("and {} more: `-o json` lists all\n", lines.len() - FAULTS_MAX);
+        text += &format!("and {} more; use `-o json` to list all\n", lines.len() - FAULTS_MAX);
     }
     text
 }
@@ -133,7 +133,7 @@ pub(crate) fn rebalance(report: &RebalanceReport) -> String {
     };
     let rows: Vec<_> = report.moves.iter().map(row).collect();
     let mut text = match rows.is_empty() {
-        true => "no pod moves\n".to_owned(),
+        true => "no pods to move\n".to_owned(),
         false => table(&["NAMESPACE", "POD", "FROM", "TO"], &rows),
     };
     for line in &report.obstacles {
@@ -141,39 +141,39 @@ pub(crate) fn rebalance(report: &RebalanceReport) -> String {
         text += &format!("{namespace}/{pod} stays on {node}: {reason}\n");
     }
     for workload in &report.unready {
-        text += &format!("{workload} lacks a ready pod: nothing of it moves\n");
+        text += &format!("{workload} is missing a ready pod; its pods will not be moved\n");
     }
     text
 }
 
-/// The servers, and how many more may be lost.
+/// The servers, and how many more failures the cluster can tolerate.
 pub(crate) fn servers(log: &LogFacts) -> String {
     let unwritable = log.unwritable();
     let state = |member: &Member| match (member.answers(), member.silent_seconds) {
         (answers, _) if log.leader.as_ref() == Some(&member.id) => {
             let state = match answers {
-                _ if unwritable.is_none() => "Leads",
-                Some(_) => "No majority",
-                None => "Silent",
+                _ if unwritable.is_none() => "Leader",
+                Some(_) => "No quorum",
+                None => "Unreachable",
             };
             state.to_owned()
         }
-        (Some(false), Some(seconds)) => format!("Silent for {seconds} s"),
+        (Some(false), Some(seconds)) => format!("Unreachable for {seconds} s"),
         (None, _) => "Unknown".to_owned(),
-        _ if !member.voter => "Catches up".to_owned(),
-        _ => "Follows".to_owned(),
+        _ if !member.voter => "Catching up".to_owned(),
+        _ => "Follower".to_owned(),
     };
     let row = |member: &Member| {
-        let impaired = if member.impaired { ", disk full or log in repair" } else { "" };
+        let impaired = if member.impaired { ", disk full or Raft log under repair" } else { "" };
         vec![member.address.clone(), state(member) + impaired, member.id.clone()]
     };
     let rows: Vec<_> = log.members.iter().map(row).collect();
     let text = table(&["SERVER", "STATE", "ID"], &rows);
     let more = match (&unwritable, log.losses_tolerated.unwrap_or_default()) {
         (Some(why), _) => why.clone(),
-        (None, 0) => "no server may be lost".to_owned(),
-        (None, 1) => "1 server may be lost".to_owned(),
-        (None, more) => format!("{more} servers may be lost"),
+        (None, 0) => "the cluster cannot tolerate a server failure".to_owned(),
+        (None, 1) => "the cluster can tolerate 1 server failure".to_owned(),
+        (None, more) => format!("the cluster can tolerate {more} server failures"),
     };
     format!("{text}{more}\n")
 }
@@ -186,7 +186,7 @@ fn node(node: &crate::report::NodeSummary) -> Vec<String> {
         (false, _) => "NotReady",
     };
     let state = [&[state.to_owned()], &node.pressure[..]].concat().join(",");
-    let leave = |seconds| format!("{state}, pods leave in {seconds} s");
+    let leave = |seconds| format!("{state}, eviction in {seconds} s");
     vec![
         node.name.clone(),
         node.pods_leave_in_seconds.map_or(state.clone(), leave),
@@ -267,7 +267,7 @@ pub(crate) fn check(lines: &[CheckLine]) -> String {
     lines.iter().map(|line| format!("{}: {}\n", line.severity, line.message)).collect()
 }
 
-/// Two lines for each opening: the second says how to close it.
+/// Two lines per finding; the second is the remediation.
 pub(crate) fn security(lines: &[SecurityLine]) -> String {
     let text = |line: &SecurityLine| {
         let cis = line.cis.as_deref().unwrap_or("-");
@@ -301,15 +301,15 @@ fn further_problems<'a>(message: &str, problems: &'a [Problem]) -> &'a [Problem]
     }
 }
 
-/// The files of other programs, which are not read, in one line.
+/// The skipped files that belong to other tools, in one line.
 fn left_alone(paths: &[String]) -> String {
     let named = paths[..paths.len().min(LEFT_ALONE_MAX)].join(", ");
     match paths.len() {
         0 => String::new(),
         n if n > LEFT_ALONE_MAX => {
-            format!("left alone: {named} and {} more\n", n - LEFT_ALONE_MAX)
+            format!("skipped: {named} and {} more\n", n - LEFT_ALONE_MAX)
         }
-        _ => format!("left alone: {named}\n"),
+        _ => format!("skipped: {named}\n"),
     }
 }
 

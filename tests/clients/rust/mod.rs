@@ -26,7 +26,7 @@ use tokio::{
 
 use crate::clients::servers::{DEADLINE, Server, World};
 
-/// The namespace in which writes make no commits.
+/// The namespace in which writes create no commits.
 const NAMESPACE: &str = "free";
 
 /// Time between two checks of a state.
@@ -114,7 +114,7 @@ async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> 
     assert!(tokio::time::timeout(DEADLINE, waited).await.is_ok(), "not in time: {what}");
 }
 
-/// The `code` and `reason` of a refusal.
+/// The `code` and `reason` of a rejection.
 fn refusal<T: std::fmt::Debug>(result: kube::Result<T>) -> (u16, String) {
     match result {
         Err(kube::Error::Api(status)) => (status.code, status.reason.clone()),

@@ -118,7 +118,7 @@ impl Writer {
     }
 }
 
-/// Runs the life of one object. A write that is repeated after a lost answer changes nothing, so
+/// Runs the life of one object. A write that is repeated after a lost response changes nothing, so
 /// its version is that of the first try.
 async fn live(maps: &Api<ConfigMap>, name: &str, stays: bool, answers: &Mutex<Vec<SeenVersion>>) {
     let ack = |map: &ConfigMap| {
@@ -179,7 +179,7 @@ fn kube_rs_watchers_see_every_event_once_across_leader_failover() {
     until_now("the watchers have begun", || each(&|ledger| ledger.pages(|pages| pages.synced)));
 
     let writer = runtime.block_on(async { Writer::start(writes) });
-    // A watch that is cut before its first answer lists all objects again, on Kubernetes too.
+    // A watch that is cut before its first response lists all objects again, on Kubernetes too.
     let seen = || {
         writer.more();
         let acked = writer.acked();

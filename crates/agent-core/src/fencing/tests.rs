@@ -17,7 +17,7 @@ fn roster(serial: u64, members: &str) -> Roster {
     Roster { cluster: "one".into(), serial: Revision(serial), members }
 }
 
-/// A node whose last lease from a leader is of this second.
+/// A node whose lease was last renewed by a leader at this second.
 fn fence(name: &str, roster: &Roster, heard: u64) -> Fence {
     let mut fence = Fence::new(NodeName::new(name), LEASE, FenceRecord::default(), at(0));
     fence.renew(clocks(heard).now, Some(roster.clone()), clocks(heard));
@@ -37,7 +37,7 @@ fn known(owner: &str) -> DesiredState {
 
 /// Whether these witnesses renew the lease at this second.
 fn renews(own: &mut Fence, witnesses: &[&Fence], second: u64) -> bool {
-    let Some(mut poll) = own.begin_poll(&known("StatefulSet"), at(second)) else { return false };
+    let Some(mut poll) = own.start_poll(&known("StatefulSet"), at(second)) else { return false };
     for witness in witnesses {
         if let Some(testimony) = witness.testify(poll.serial(), at(second)) {
             poll.count(&witness.node, testimony, at(second));

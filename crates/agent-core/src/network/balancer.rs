@@ -1,4 +1,4 @@
-//! The part of a node in Services of type LoadBalancer, besides its rules.
+//! A node's role in LoadBalancer Services, apart from its rules.
 //!
 //! This module decides which addresses of the cluster's pool the node holds, builds the frames that
 //! announce them, and reports whether the node has pods of a Service. All agents compute the same
@@ -21,7 +21,8 @@ use super::{
     services::name_of,
 };
 
-/// The answer to external load balancers: the number of a Service's pods on this node.
+/// The health check response for external load balancers: the number of a Service's pods on this
+/// node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HealthCheck {
     /// The namespace of the Service.
@@ -33,7 +34,7 @@ pub struct HealthCheck {
 }
 
 impl HealthCheck {
-    /// The status and the body of the answer, as kube-proxy gives them.
+    /// The status and body of the response, as kube-proxy returns them.
     pub fn answer(&self) -> (u16, String) {
         let Self { namespace, name, endpoints } = self;
         let service = serde_json::json!({ "namespace": namespace, "name": name });
@@ -45,7 +46,7 @@ impl HealthCheck {
 /// The number of ready endpoints of each Service, by node.
 type Pods<'a> = BTreeMap<(&'a str, &'a str), BTreeMap<&'a str, usize>>;
 
-/// Counts the endpoints of these Services alone: few have a health check or a local policy.
+/// Counts the endpoints of these Services only: few have a health check or a local policy.
 fn pods<'a>(
     slices: impl IntoIterator<Item = &'a EndpointSlice>,
     services: &BTreeSet<(&str, &str)>,
@@ -157,7 +158,7 @@ fn addresses(node: &Node) -> impl Iterator<Item = Ipv4Addr> + '_ {
     addresses.filter_map(|address| address.address.parse().ok())
 }
 
-/// The node's own address, which its neighbours know.
+/// The node's own address, which its neighbors know.
 pub fn own_address<'a>(
     nodes: impl IntoIterator<Item = &'a Node>,
     this: &NodeName,
@@ -168,8 +169,8 @@ pub fn own_address<'a>(
     internal.find(|address| address.type_ == "InternalIP")?.address.parse().ok()
 }
 
-/// Gratuitous ARP (RFC 5227, §3): frames that tell all neighbours that `address` is now at `mac`.
-/// There is a request and an answer, because some neighbours accept only one of them.
+/// Gratuitous ARP (RFC 5227, §3): frames that notify all neighbors that `address` is now at `mac`.
+/// There is both a request and a reply, because some neighbors accept only one of them.
 pub fn announcements(mac: [u8; 6], address: Ipv4Addr) -> [Vec<u8>; 2] {
     const BROADCAST: [u8; 6] = [0xff; 6];
     let frame = |operation: u8, target: [u8; 6]| {
@@ -279,7 +280,7 @@ mod tests {
         let web = [service("web", "192.0.2.9", "Local")];
         let (ipv4, mut ipv6) = (slice("web", "n1"), slice("web", "n1"));
         ipv6.address_type = "IPv6".to_owned();
-        // A pod with an address of each family is one pod, and one of IPv6 alone is one, too.
+        // A dual-stack pod counts once, and so does an IPv6-only pod.
         for slices in [&[ipv4.clone()][..], &[ipv6.clone(), ipv4], &[ipv6]] {
             let answer = |node| health_checks(&web, slices, &NodeName::new(node))[&30999].answer();
             let body = r#"{"localEndpoints":1,"service":{"name":"web","namespace":"shop"}}"#;

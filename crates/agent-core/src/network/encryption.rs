@@ -1,12 +1,12 @@
-//! Which packets between nodes are encrypted, with which keys, and when a node changes its keys.
+//! Which packets between nodes are encrypted, with which keys, and when a node rotates its keys.
 //!
-//! In: the keyrings that the nodes show in their Node objects, and the time. Out: the protection of
+//! In: the keyrings that nodes publish in their Node objects, and the time. Out: the protection of
 //! the packets to each other node, and the key to replace. Called by `agent::network::proxy` and
 //! `agent::network::encryption`.
 //!
-//! Each node has two WireGuard devices with a key each, the slots. All nodes use the same slot for
-//! a day, and then the other. A node replaces the key of the slot that rests, half a day before
-//! that slot is used again: long enough for all other nodes to learn the new key.
+//! Each node has two WireGuard devices, the slots, each with its own key. All nodes use the same
+//! slot for a day, then the other. A node replaces the key of the inactive slot half a day before
+//! that slot is used again, which is long enough for all other nodes to learn the new key.
 
 use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
@@ -19,18 +19,18 @@ use super::routes::Peers;
 /// The time for which all nodes use one slot.
 const TURN: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The type of the address with the keys of a node that accepts plain packets, too.
+/// The address type for the keys of a node that also accepts unencrypted packets.
 const OPTIONAL: &str = "WireGuard";
 
-/// The type of the address with the keys of a node that accepts encrypted packets alone.
+/// The address type for the keys of a node that accepts only encrypted packets.
 const REQUIRED: &str = "WireGuardOnly";
 
 /// One of the two WireGuard devices of each node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Slot {
-    /// The slot of every second day.
+    /// The slot used every other day.
     First,
-    /// The slot of the days between.
+    /// The slot used on the remaining days.
     Second,
 }
 
@@ -59,7 +59,7 @@ impl Slot {
         }
     }
 
-    /// Whether the key of the slot, made at `made`, must be replaced now.
+    /// Whether the slot's key, generated at `made`, must be replaced now.
     pub fn needs_key(self, made: Timestamp, now: Timestamp) -> bool {
         let half_time = Timestamp(now.0 - now.0.rem_euclid(millis(TURN)) + millis(TURN) / 2);
         self != Self::at(now) && made < half_time && half_time <= now
@@ -91,18 +91,18 @@ impl FromStr for PublicKey {
     }
 }
 
-/// The public keys of a node, as its Node object shows them.
+/// The public keys of a node, as published in its Node object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keyring {
-    /// Whether the node sends and accepts encrypted packets alone (`network.encryption`).
+    /// Whether the node sends and accepts only encrypted packets (`network.encryption`).
     pub is_required: bool,
     /// The key of each slot.
     pub keys: [PublicKey; 2],
 }
 
 impl Keyring {
-    /// The keyring among the addresses of the node. Servers overwrite the conditions of a node that
-    /// they do not hear, but not its addresses.
+    /// The keyring as a node address. Servers overwrite the conditions of an unreachable node, but
+    /// not its addresses.
     pub fn address(&self) -> NodeAddress {
         NodeAddress {
             type_: if self.is_required { REQUIRED } else { OPTIONAL }.to_owned(),
@@ -143,8 +143,9 @@ pub enum Protection {
     Refused,
 }
 
-/// The protection of the packets to each other node. One node that requires encryption is enough:
-/// so a cluster changes its setting node by node, and no packet of the changed nodes is plain.
+/// The protection of the packets to each other node. It is enough for one side to require
+/// encryption, so a cluster can change the setting node by node, and updated nodes never send
+/// unencrypted packets.
 pub fn protections(
     peers: &Peers,
     keyrings: &BTreeMap<Cidr, Keyring>,
@@ -158,8 +159,8 @@ pub fn protections(
     peers.keys().map(|range| (*range, protection(range))).collect()
 }
 
-/// The ranges from which plain packets are dropped. A node that requires encryption drops those of
-/// all pods but its own, whether it knows their node or not.
+/// The ranges from which unencrypted packets are dropped. A node that requires encryption drops
+/// those of all pods except its own, whether or not it knows their node.
 pub fn closed_ranges(
     protections: &BTreeMap<Cidr, Protection>,
     is_required: bool,
@@ -198,8 +199,8 @@ mod tests {
         Keyring { is_required, keys: [PublicKey([1; 32]), PublicKey([2; 32])] }
     }
 
-    /// A key that changes under its own traffic would cost connections, and one that changes
-    /// shortly before its turn would meet nodes that do not know it.
+    /// Rotating a key in use would drop connections, and a key rotated shortly before its turn
+    /// would be unknown to some nodes.
     #[test]
     fn key_rotates_while_its_slot_is_inactive_and_well_before_use() {
         for start in [0, 7 * HOUR, 12 * HOUR, 30 * HOUR] {

@@ -11,24 +11,24 @@ use std::{
 /// The addresses of a pod or of a node: none, one, or one of each family.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Addresses {
-    /// The address that programs get when they ask for one.
+    /// The primary address, used where only one is expected.
     pub first: Option<IpAddr>,
     /// The address of the other family.
     pub second: Option<IpAddr>,
 }
 
 impl Addresses {
-    /// The addresses of a pod; an IPv6 address without the IPv4 address counts for nothing.
+    /// The addresses of a pod; an IPv6 address without an IPv4 address is ignored.
     pub fn of_pod(four: Option<Ipv4Addr>, six: Option<Ipv6Addr>) -> Self {
         Self { first: four.map(IpAddr::V4), second: four.and(six).map(IpAddr::V6) }
     }
 
-    /// The addresses that there are.
+    /// The addresses that are set.
     pub fn iter(self) -> impl Iterator<Item = IpAddr> + Clone {
         self.first.into_iter().chain(self.second)
     }
 
-    /// The addresses with a comma between them, as programs read them from their environment.
+    /// The addresses separated by commas, as they appear in environment variables.
     pub fn joined(self) -> String {
         self.iter().map(|ip| ip.to_string()).collect::<Vec<_>>().join(",")
     }
@@ -42,7 +42,8 @@ pub struct PodRange {
 }
 
 impl PodRange {
-    /// Reads `10.244.1.0/24`. Prefixes from 8 to 30 are accepted: a smaller range holds no pod.
+    /// Parses `10.244.1.0/24`. Prefixes from 8 to 30 are accepted: a smaller range has no pod
+    /// addresses.
     pub fn parse(cidr: &str) -> Option<Self> {
         let (base, prefix) = cidr.split_once('/')?;
         let prefix: u8 = prefix.parse().ok().filter(|p| (8..=30).contains(p))?;
@@ -73,10 +74,10 @@ impl std::fmt::Display for PodRange {
     }
 }
 
-/// The next free address after `last`; after the end, the search continues at the start. `None`
-/// when the range is full.
+/// The next free address after `last`, wrapping around at the end of the range. `None` when the
+/// range is full.
 ///
-/// An address is not used again at once: stale endpoints and connection-tracking entries may still
+/// An address is not reused immediately: stale endpoints and connection-tracking entries may still
 /// send traffic for its former pod.
 pub fn next_free(
     range: PodRange,

@@ -1,13 +1,13 @@
 //! The path of packets between the pods of two nodes: direct, through a tunnel, or encrypted.
 //!
-//! Many clouds drop packets whose addresses are not those of a machine, so each node probes both
-//! paths to each other node, and uses the direct path only where it carries the addresses of pods.
-//! Where packets must be encrypted, the two paths are the two slots of `encryption`, and a node
-//! that does not know the newest key is still reached by the other slot.
+//! Many clouds drop packets whose addresses do not belong to a host, so each node probes both paths
+//! to every other node, and uses the direct path only where it carries pod addresses. Where packets
+//! must be encrypted, the two paths are the two slots of `encryption`, and a node that does not
+//! know the newest key is still reachable through the other slot.
 //!
-//! In: the other nodes, the time and the answers to probes. Out: the probes to send, and the path
-//! to use. Called by `agent::network::paths`, which sends the probes. A probe is answered by the
-//! path on which it came, so each node tests both directions of a path.
+//! In: the other nodes, the time and the probe replies. Out: the probes to send, and the path to
+//! use. Called by `agent::network::paths`, which sends the probes. The reply to a probe takes the
+//! same path, so each node tests both directions of a path.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,14 +18,14 @@ use model::{Cidr, Timestamp};
 
 use super::encryption::Slot;
 
-/// Time between two probes of a path that is not decided yet, and longest time for an answer.
+/// Probe interval for a path whose state is undecided, and the timeout for a reply.
 const PROBE_SOON: Duration = Duration::from_millis(500);
 
-/// Time between two probes of a path whose state is clear.
+/// Probe interval for a path whose state is known.
 const PROBE_LATER: Duration = Duration::from_secs(5);
 
-/// The number of equal results in a row that make the state of a path clear: one lost packet moves
-/// no traffic.
+/// The number of consecutive equal results that decide the state of a path, so that a single lost
+/// packet does not move traffic.
 const RESULTS: u8 = 3;
 
 /// The UDP port of the tunnel on every node.
@@ -37,7 +37,7 @@ pub const PROBE_PORT: u16 = 9348;
 /// The length of a probe in bytes.
 pub const PROBE_BYTES: usize = 20;
 
-/// The first bytes of a question and of an answer.
+/// The first bytes of a request and of a reply.
 const MARKS: [&[u8; 4]; 2] = [b"msp?", b"msp!"];
 
 /// Whether pods' packets go through the tunnel (`network.tunnel`).
@@ -74,9 +74,9 @@ impl Path {
     }
 }
 
-/// The path to use to a node: the `known` one if probes found it or it is in use already.
-/// `preferred` says how packets must be protected; the tunnel's setting decides where they are
-/// plain.
+/// The path to use to a node: the `known` one if probes found it or it is already in use.
+/// `preferred` specifies how packets must be protected; for unencrypted packets, the tunnel setting
+/// decides.
 pub fn choose(preferred: Path, tunnel: Tunnel, known: Option<Path>) -> Path {
     let is_same_kind = |known: &Path| [preferred, preferred.other()].contains(known);
     match (preferred, tunnel) {
@@ -95,7 +95,7 @@ struct Results {
     answered: bool,
     /// The number of equal results in a row.
     in_row: u8,
-    /// The number of the probe without an answer so far.
+    /// The sequence number of the outstanding probe.
     open: Option<u64>,
     /// The time of the next probe.
     next: Timestamp,
@@ -147,7 +147,7 @@ impl Peer {
         if path == self.preferred { &mut self.first } else { &mut self.second }
     }
 
-    /// Changes the path to use; what is known about both paths still counts.
+    /// Changes the preferred path; the results of both paths remain valid.
     fn prefer(&mut self, path: Path) {
         if path == self.preferred.other() {
             std::mem::swap(&mut self.first, &mut self.second);
@@ -158,7 +158,7 @@ impl Peer {
         }
     }
 
-    /// While neither path answers, the node may be down, and a change would gain nothing.
+    /// While neither path responds, the node may be down, and switching would gain nothing.
     fn choose(&mut self) {
         if self.first.works() {
             self.used = self.preferred;
@@ -168,10 +168,10 @@ impl Peer {
     }
 }
 
-/// A packet that asks another node for an answer by the same path.
+/// A packet that requests a reply from another node over the same path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// The pod range of the asked node.
+    /// The pod range of the probed node.
     pub range: Cidr,
     /// The path.
     pub path: Path,
@@ -182,18 +182,18 @@ pub struct Probe {
 /// The paths to all other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Paths {
-    /// A random number in each probe, so that only the asked node can answer.
+    /// A random number in each probe, so that only the probed node can reply.
     secret: u64,
     sent: u64,
     peers: BTreeMap<Cidr, Peer>,
 }
 
-/// The paths in use, and the nodes that do not answer.
+/// The paths in use, and the unreachable nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// The path to each node, by its pod range.
     pub used: BTreeMap<Cidr, Path>,
-    /// The nodes that answer by neither path.
+    /// The nodes that are unreachable on both paths.
     pub silent: BTreeSet<Cidr>,
 }
 
@@ -203,8 +203,8 @@ impl Paths {
         Self { secret, ..Self::default() }
     }
 
-    /// Sets the other nodes, each with the path to use where it works. `used` is the present path
-    /// of a node that is new here.
+    /// Sets the other nodes, each with its preferred path. `used` returns the current path of a
+    /// newly added node.
     pub fn set_peers(&mut self, preferred: &BTreeMap<Cidr, Path>, used: impl Fn(Cidr) -> Path) {
         self.peers.retain(|range, _| preferred.contains_key(range));
         for (range, path) in preferred {
@@ -213,7 +213,7 @@ impl Paths {
         }
     }
 
-    /// The probes to send at `now`. A probe whose time is over counts as lost.
+    /// The probes to send at `now`. A probe that has timed out counts as lost.
     pub fn due(&mut self, now: Timestamp) -> Vec<Probe> {
         let mut probes = Vec::new();
         for (range, peer) in &mut self.peers {
@@ -236,14 +236,15 @@ impl Paths {
         probes
     }
 
-    /// Records an answer. Packets that answer no open probe change nothing.
+    /// Records a reply. Packets that match no outstanding probe are ignored.
     pub fn answer(&mut self, packet: &[u8], now: Timestamp) {
         let secret = self.secret;
-        let is_asked = |results: &Results| {
+        let needs_survivor_report = |results: &Results| {
             results.open.is_some_and(|number| self::packet(MARKS[1], secret, number) == packet)
         };
         let open = self.peers.values_mut().find_map(|peer| {
-            let path = peer.paths().into_iter().find(|path| is_asked(peer.results(*path)))?;
+            let path =
+                peer.paths().into_iter().find(|path| needs_survivor_report(peer.results(*path)))?;
             Some((peer, path))
         });
         let Some((peer, path)) = open else { return };
@@ -259,7 +260,7 @@ impl Paths {
         self.peers.values().flat_map(|peer| [peer.first.next, peer.second.next]).min()
     }
 
-    /// The present state.
+    /// The current state.
     pub fn summary(&self) -> Summary {
         let silent = |peer: &Peer| peer.first.fails() && peer.second.fails();
         Summary {
@@ -269,7 +270,7 @@ impl Paths {
     }
 }
 
-/// The answer to a packet, if the packet is a question.
+/// The reply to a packet, if the packet is a request.
 pub fn reply(question: &[u8]) -> Option<[u8; PROBE_BYTES]> {
     let mut answer: [u8; PROBE_BYTES] = question.try_into().ok()?;
     answer.starts_with(MARKS[0]).then(|| {
@@ -298,8 +299,8 @@ mod tests {
         "10.244.2.0/24".parse().unwrap()
     }
 
-    /// Plays a time on a network that carries packets on some paths; returns the path in use and
-    /// whether the node is silent.
+    /// Simulates a period on a network that carries packets on some paths; returns the path in use
+    /// and whether the node is unreachable.
     fn play(paths: &mut Paths, seconds: std::ops::Range<i64>, carries: &[Path]) -> (Path, bool) {
         for step in seconds.start * 10..seconds.end * 10 {
             let now = Timestamp(step * SECOND / 10);
@@ -325,7 +326,7 @@ mod tests {
         assert_eq!(play(&mut known(Direct), 0..2, &[Direct, Tunnel]), (Direct, false));
         assert_eq!(play(&mut known(Direct), 0..2, &[Tunnel]), (Tunnel, false));
         assert_eq!(play(&mut known(Tunnel), 0..2, &[Direct]), (Direct, false));
-        // A node that answers by neither path keeps its path.
+        // A node that is unreachable on both paths keeps its path.
         assert_eq!(play(&mut known(Direct), 0..2, &[]), (Direct, true));
         assert_eq!(play(&mut known(Tunnel), 0..2, &[]), (Tunnel, true));
     }
@@ -341,8 +342,8 @@ mod tests {
         assert_eq!(play(&mut paths, 66..78, &[Tunnel]), (Tunnel, false));
     }
 
-    /// The slots take turns while both work, and a node that has not learnt a new key keeps its
-    /// connections by the old one.
+    /// The slots alternate while both work, and a node that has not learned a new key keeps its
+    /// connections through the old one.
     #[test]
     fn encrypted_path_switches_key_slot_only_when_the_new_one_works() {
         let slots = Slot::ALL.map(Path::Encrypted);

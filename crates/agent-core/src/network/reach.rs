@@ -1,4 +1,4 @@
-//! How packets of this node's pods reach the other nodes, in numbers and words.
+//! Connectivity from this node's pods to the other nodes, as counts and as a message.
 //!
 //! `agent::network::proxy` measures it; the agent reports it as a condition of its Node and in
 //! metrics.
@@ -16,7 +16,7 @@ pub struct Reach {
     pub tunnel: usize,
     /// The number of nodes that are reached by encrypted packets.
     pub encrypted: usize,
-    /// The addresses of the nodes that are ready but answer by neither path.
+    /// The addresses of the nodes that are ready but unreachable on both paths.
     pub silent: Vec<IpAddr>,
     /// The addresses of the nodes that have no key, although this node requires encryption.
     pub keyless: Vec<IpAddr>,
@@ -32,24 +32,24 @@ impl Reach {
         self.silent.len() + self.keyless.len()
     }
 
-    /// Whether all nodes answer, with one word and one sentence about the paths.
+    /// Whether all nodes are reachable, with a reason and a message about the paths.
     pub fn words(&self) -> (bool, &'static str, String) {
         if let Some(limit) = self.connections_max {
             let text = format!(
-                "new connections are dropped, because the kernel tracks {limit} already: raise \
-                 the limit with `sysctl net.netfilter.nf_conntrack_max={}`",
+                "new connections are dropped because the conntrack table is full ({limit} entries); raise the \
+                 limit with `sysctl net.netfilter.nf_conntrack_max={}`",
                 limit * 2
             );
             return (false, "ConnectionTableFull", text);
         }
         if let Some(why) = &self.failure {
-            let text = format!("pods do not reach nodes that require encryption: {why}");
+            let text = format!("pods cannot reach nodes that require encryption: {why}");
             return (false, "EncryptionFailed", text);
         }
         if !self.keyless.is_empty() {
             let text = format!(
-                "pods do not reach the nodes at {}: this node requires encryption, and they have no \
-                 key; update mainstay there",
+                "pods cannot reach the nodes at {}: this node requires encryption, but they have no key; upgrade \
+                 mainstay on those nodes",
                 list(&self.keyless)
             );
             return (false, "NodesWithoutKey", text);
@@ -58,10 +58,10 @@ impl Reach {
             let [first, second] = Slot::ALL.map(Slot::port);
             let ports = match self.encrypted {
                 0 => format!("UDP port {TUNNEL_PORT}"),
-                _ => format!("the UDP ports {TUNNEL_PORT}, {first} and {second}"),
+                _ => format!("UDP ports {TUNNEL_PORT}, {first} and {second}"),
             };
             let text = format!(
-                "pods do not reach the nodes at {}: open {ports} between the nodes",
+                "pods cannot reach the nodes at {}; open {ports} between the nodes",
                 list(&self.silent)
             );
             return (false, "NodesSilent", text);
@@ -73,7 +73,7 @@ impl Reach {
         ];
         let used: Vec<_> = paths.into_iter().filter(|(nodes, ..)| *nodes > 0).collect();
         match &*used {
-            [] => (true, REACHES_DIRECTLY, "there is no other node".to_owned()),
+            [] => (true, REACHES_DIRECTLY, "there are no other nodes".to_owned()),
             [(_, reason, how)] => (true, reason, format!("pods reach all other nodes {how}")),
             [(nodes, reason, how), others @ ..] => {
                 let others = others.iter().map(|(nodes, _, how)| format!(", {nodes} {how}"));
@@ -113,14 +113,14 @@ mod tests {
         ];
         let lines: Vec<String> = all.into_iter().map(of).collect();
         expect_test::expect![[r#"
-            true Direct: there is no other node
+            true Direct: there are no other nodes
             true Direct: pods reach all other nodes directly
             true Tunnel: pods reach 1 node through the tunnel, 2 directly
             true Encrypted: pods reach all other nodes encrypted
             true Encrypted: pods reach 1 node encrypted, 2 directly
-            false NodesSilent: pods do not reach the nodes at 10.0.0.2: open UDP port 9347 between the nodes
-            false NodesSilent: pods do not reach the nodes at 10.0.0.2: open the UDP ports 9347, 9349 and 9350 between the nodes
-            false NodesWithoutKey: pods do not reach the nodes at 10.0.0.2: this node requires encryption, and they have no key; update mainstay there
-            false EncryptionFailed: pods do not reach nodes that require encryption: no WireGuard"#]].assert_eq(&lines.join("\n"));
+            false NodesSilent: pods cannot reach the nodes at 10.0.0.2; open UDP port 9347 between the nodes
+            false NodesSilent: pods cannot reach the nodes at 10.0.0.2; open UDP ports 9347, 9349 and 9350 between the nodes
+            false NodesWithoutKey: pods cannot reach the nodes at 10.0.0.2: this node requires encryption, but they have no key; upgrade mainstay on those nodes
+            false EncryptionFailed: pods cannot reach nodes that require encryption: no WireGuard"#]].assert_eq(&lines.join("\n"));
     }
 }

@@ -1,8 +1,8 @@
 //! Routes to the pods of other nodes.
 //!
-//! In: the cluster's Nodes, the path to each of them and the node's present routes. Out: the wanted
-//! routes and the changes that lead to them. Called by `agent::network::proxy`;
-//! `agent::network::routes` makes the changes.
+//! In: the cluster's Nodes, the path to each of them and the node's current routes. Out: the
+//! desired routes and the changes needed to reach them. Called by `agent::network::proxy`;
+//! `agent::network::routes` applies the changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,7 +43,7 @@ pub struct Plan {
 pub struct Entry {
     /// The pods that the entry is for.
     pub range: Cidr<IpAddr>,
-    /// The metric of the entry: 0 for the path in use, 1 for the other path, 2 for the refusal of
+    /// The metric of the entry: 0 for the path in use, 1 for the other path, 2 for rejecting
     /// packets that neither path takes.
     pub rank: u32,
 }
@@ -51,14 +51,14 @@ pub struct Entry {
 /// Where the packets of an entry go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hop {
-    /// To a neighbour: the other node itself.
+    /// To a neighbor: the other node itself.
     Via(IpAddr),
     /// Into the tunnel.
     Tunnel,
     /// Into a WireGuard device.
     Encrypted(Slot),
     /// Nowhere: the sender gets an error. Without this, packets for a node without a route would
-    /// take the default route in plain text.
+    /// take the default route unencrypted.
     Nowhere,
 }
 
@@ -75,8 +75,8 @@ pub enum Change {
 }
 
 /// The other nodes of the cluster. A Node without a pod range or InternalIP has no route yet. A
-/// range that is outside `cluster` or overlaps another range is refused: a Node object must not be
-/// able to divert other traffic. Nodes reach each other by addresses of one family: that of this
+/// range that is outside `cluster` or overlaps another range is rejected: a Node object must not be
+/// able to divert other traffic. Nodes reach each other over one address family: that of this
 /// node's first address.
 pub fn plan<'a>(
     nodes: impl IntoIterator<Item = &'a Node>,
@@ -98,15 +98,14 @@ pub fn plan<'a>(
         let Some(via) = internal_ips(node).find(|ip| ip.is_ipv6() == is_ipv6) else {
             let family = if is_ipv6 { "IPv6" } else { "IPv4" };
             plan.problems.push(format!(
-                "Node {name} has no {family} address, by which this node reaches others; no route \
-                 was made"
+                "Node {name} has no {family} address, which this node needs to reach it; no route was created"
             ));
             continue;
         };
         match refusal(range, own, cluster, &plan.peers) {
             None => {
                 plan.peers.insert(range, via);
-                if answers_probes(node) {
+                if responds_to_probes(node) {
                     plan.answering.insert(range);
                 }
                 let six = internal_ips(node).find_map(|ip| match ip {
@@ -124,16 +123,16 @@ pub fn plan<'a>(
 
 fn refusal(range: Cidr, own: Cidr, cluster: Cidr, taken: &Peers) -> Option<String> {
     if !cluster.covers(range) {
-        return Some(format!("lies outside the cluster's pod range {cluster}; no route was made"));
+        return Some(format!("is outside the cluster's pod CIDR {cluster}; no route was created"));
     }
     if range.overlaps(own) {
-        return Some(format!("overlaps this node's own {own}; no route was made"));
+        return Some(format!("overlaps this node's podCIDR {own}; no route was created"));
     }
     let other = taken.iter().find(|(other, _)| other.overlaps(range));
-    other.map(|(other, via)| format!("overlaps {other} of the node at {via}; no route was made"))
+    other.map(|(other, via)| format!("overlaps {other} of the node at {via}; no route was created"))
 }
 
-fn answers_probes(node: &Node) -> bool {
+fn responds_to_probes(node: &Node) -> bool {
     let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let mut ready = conditions.clone().filter(|c| c.type_ == "Ready" && c.status == "True");
     ready.next().is_some() && conditions.into_iter().any(|c| c.type_ == REACH_CONDITION)
@@ -150,9 +149,9 @@ fn internal_ips(node: &Node) -> impl Iterator<Item = IpAddr> + '_ {
     addresses.filter(|a| a.type_ == "InternalIP").filter_map(|a| a.address.parse().ok())
 }
 
-/// The routes to the peers, each by the path in use; none leads to a peer without a path. The other
-/// path has an entry too, by which probes find out whether it works; `Tunnel::Never` and
-/// `Tunnel::Always` leave no other path to a plain one.
+/// The routes to the peers, each over the path in use; a peer without a path gets none. The other
+/// path also has an entry, which probes use to test it; with `Tunnel::Never` and `Tunnel::Always`,
+/// an unencrypted path has no alternative.
 pub fn routes(peers: &Peers, tunnel: Tunnel, path_of: impl Fn(Cidr) -> Option<Path>) -> Routes {
     let mut routes = Routes::new();
     for (range, node) in peers {
@@ -172,13 +171,12 @@ pub fn routes(peers: &Peers, tunnel: Tunnel, path_of: impl Fn(Cidr) -> Option<Pa
     routes
 }
 
-/// The routes for the IPv6 addresses of the same pods; `pods` is the range of all pods' IPv6
-/// addresses.
+/// The routes for the IPv6 addresses of the same pods; `pods` is the IPv6 range of all pods.
 ///
-/// They take the path of the IPv4 addresses, but the tunnel in place of the direct path: probes
-/// test that one for IPv4 alone, and nodes may have no IPv6 address. Without a tunnel, `nodes` has
-/// the IPv6 addresses of the nodes that are reached directly. All other packets for pods are
-/// refused, so that clients use the IPv4 address at once.
+/// They follow the IPv4 path, but use the tunnel instead of the direct path: probes test the direct
+/// path for IPv4 only, and nodes may have no IPv6 address. Without a tunnel, `nodes` has the IPv6
+/// addresses of the nodes that are reached directly. All other packets for pods are rejected, so
+/// that clients fall back to IPv4 immediately.
 pub fn ipv6_routes(
     routes: &Routes,
     pods: Cidr<Ipv6Addr>,
@@ -202,12 +200,12 @@ pub fn ipv6_routes(
     found
 }
 
-/// The entry that refuses all packets for pods of the cluster that have no other route.
-pub fn refusal_of_strangers(cluster: Cidr) -> (Entry, Hop) {
+/// The entry that rejects all packets for the cluster's pods that have no other route.
+pub fn unreachable_route(cluster: Cidr) -> (Entry, Hop) {
     (Entry { range: cluster.into(), rank: 2 }, Hop::Nowhere)
 }
 
-/// The changes from the present to the wanted routes. Removals come first, so that a range whose
+/// The changes from the current to the desired routes. Removals come first, so that a range whose
 /// prefix length changes never has two routes.
 pub fn diff(have: &Routes, want: &Routes) -> Vec<Change> {
     let gone = have.keys().filter(|entry| !want.contains_key(entry));
@@ -314,8 +312,8 @@ mod tests {
             &nodes,
             &Routes::new(),
             expect![[r#"
-            Node n2 has no IPv6 address, by which this node reaches others; no route was made
-            10.244.3.0/24 0 via fd00::3"#]],
+                Node n2 has no IPv6 address, which this node needs to reach it; no route was created
+                10.244.3.0/24 0 via fd00::3"#]],
         );
         check(
             &nodes[1..],
@@ -349,7 +347,7 @@ mod tests {
         check(Path::Encrypted(Slot::Second), false, &node, "Encrypted(Second)");
     }
 
-    /// Not even when both devices are gone, and their entries with them.
+    /// Not even when both devices and their entries have been deleted.
     #[test]
     fn encrypted_traffic_never_falls_back_to_a_plaintext_route() {
         let peers = Peers::from([("10.244.2.0/24".parse().unwrap(), IpAddr::from([10, 0, 0, 2]))]);
@@ -381,9 +379,9 @@ mod tests {
             &nodes,
             &Routes::new(),
             expect![[r#"
-                Node a: podCIDR 0.0.0.0/0 lies outside the cluster's pod range 10.244.0.0/16; no route was made
-                Node b: podCIDR 10.244.0.0/16 overlaps this node's own 10.244.1.0/24; no route was made
-                Node d: podCIDR 10.244.2.128/25 overlaps 10.244.2.0/24 of the node at 10.0.0.2; no route was made
+                Node a: podCIDR 0.0.0.0/0 is outside the cluster's pod CIDR 10.244.0.0/16; no route was created
+                Node b: podCIDR 10.244.0.0/16 overlaps this node's podCIDR 10.244.1.0/24; no route was created
+                Node d: podCIDR 10.244.2.128/25 overlaps 10.244.2.0/24 of the node at 10.0.0.2; no route was created
                 10.244.2.0/24 0 via 10.0.0.2"#]],
         );
     }

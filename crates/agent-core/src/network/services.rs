@@ -1,7 +1,7 @@
 //! The Services of the cluster, each with its EndpointSlices.
 //!
-//! In: the objects of a node, again after each change. Out: the Services that differ from an
-//! earlier time, so that rules and names are made again for these alone.
+//! In: the objects of a node, after each change. Out: the Services that changed since an earlier
+//! state, so that rules and DNS records are rebuilt only for those.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ impl Services {
         services
     }
 
-    /// Becomes the Services among these objects, in a time that follows the number of changes.
+    /// Updates to the Services among these objects, in time proportional to the number of changes.
     pub fn follow(&mut self, objects: &Objects) {
         let before = std::mem::replace(&mut self.objects, objects.clone());
         for key in objects.changes_since(&before) {

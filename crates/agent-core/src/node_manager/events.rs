@@ -47,9 +47,9 @@ pub enum Event {
     PodEvent(ObservedEvent),
     /// The manifests of the static pods were read.
     StaticPods(Vec<Object>),
-    /// The claim directories were listed. Comes before the status of a pod that uses a new one.
+    /// The PVC directories were listed. Precedes the status of a pod that uses a new one.
     Volumes(Vec<String>),
-    /// The result of [`Effect::SyncVolumes`]: the claim directories afterwards.
+    /// The result of [`Effect::SyncVolumes`]: the PVC directories afterwards.
     VolumesSynced(Vec<String>),
     /// The result of [`Effect::CreateNetwork`].
     NetworkCreated {
@@ -73,13 +73,13 @@ pub enum Event {
     IngressPorts(ConditionState),
     /// The runtime's images were listed.
     Images(Vec<ContainerImage>),
-    /// The pressure conditions that hold now.
+    /// The pressure conditions that are currently true.
     Pressure(BTreeSet<Condition>),
-    /// The machine shuts down.
+    /// The node is shutting down.
     ShuttingDown,
 }
 
-/// Something that the caller must do. Effects are performed in order, each to its end. Their
+/// Something that the caller must do. Effects are performed in order, each to completion. Their
 /// results are applied next, before any other event.
 #[derive(Clone, Debug)]
 pub enum Effect {
@@ -102,7 +102,7 @@ pub enum Effect {
     },
     /// Report that the leader sent an outdated generation, which was ignored.
     RejectUpdate(StaleGeneration),
-    /// Move claim directories into and out of the trash, and limit their sizes, to match these
+    /// Move PVC directories into and out of the trash, and limit their sizes, to match these
     /// objects. Results in [`Event::VolumesSynced`].
     SyncVolumes(Objects),
     /// Make the desired state available to the polls of witnesses.
@@ -119,7 +119,7 @@ pub enum Effect {
     SyncIngress(Objects),
     /// Give the name server the search path of each pod, by the pod's address.
     SetSearchPaths(BTreeMap<Ipv4Addr, SearchPath>),
-    /// Have the Service proxy program rules, routes and names.
+    /// Have the Service proxy program rules, routes and DNS.
     ProgramNetwork {
         /// The generation of the objects.
         generation: Revision,

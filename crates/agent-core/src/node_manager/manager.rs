@@ -27,7 +27,7 @@ use crate::{
     pod_manager::Settings,
 };
 
-/// What an agent knows when it starts.
+/// The initial configuration of an agent.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     /// The facts of the machine.
@@ -40,9 +40,9 @@ pub struct NodeConfig {
     pub servers: Vec<String>,
     /// The domain of Service names.
     pub cluster_domain: String,
-    /// The names of the claim directories on the node.
+    /// The names of the PVC directories on the node.
     pub volumes: Vec<String>,
-    /// Why the sizes of claims are not enforced; `None` where they are.
+    /// Why PVC sizes are not enforced; `None` if they are.
     pub why_unlimited: Option<String>,
     /// The initial state of the Ingress ports; `None` without an Ingress proxy.
     pub ingress: Option<ConditionState>,
@@ -137,7 +137,7 @@ impl NodeManager {
             Event::Volumes(volumes) => self.update_volumes(volumes, now),
             Event::VolumesSynced(volumes) => {
                 self.update_volumes(volumes, now);
-                self.begin_sync();
+                self.start_sync();
             }
             Event::NetworkCreated { ranges, second_ip, resolv_conf } => {
                 self.use_network(ranges, second_ip, resolv_conf);
@@ -227,7 +227,7 @@ impl NodeManager {
         let servers = desired.welcome.as_ref().map(|welcome| self.all_servers(welcome));
         self.effects.extend(servers.map(Effect::SetServers));
         self.desired = desired;
-        self.begin_sync();
+        self.start_sync();
     }
 
     /// The configured servers, followed by the cluster's other servers.
@@ -279,14 +279,14 @@ impl NodeManager {
         let has_changed = mem::replace(&mut self.static_pods, pods) != self.static_pods;
         // Before the first desired state from a server, a sync would remove all other pods.
         if has_changed && self.desired.generation != Revision::default() {
-            self.begin_sync();
+            self.start_sync();
         } else {
             self.report_static_pods();
         }
     }
 
     /// Applies the desired state to the node, after creating the pod network if its ranges are new.
-    fn begin_sync(&mut self) {
+    fn start_sync(&mut self) {
         self.effects.push(Effect::PublishDesiredState);
         let assigned = self.node_spec().zip(self.desired.welcome.as_ref());
         match assigned.and_then(|(spec, welcome)| NetworkRanges::of(spec, &welcome.cluster_cidr)) {
@@ -323,8 +323,8 @@ impl NodeManager {
         let had_policies = self.pod_rules.isolation.is_some();
         self.pod_rules = PodRules::of(&self.desired.objects, &self.pods);
         self.set_search_paths();
-        // The rules of the first policies come before the pods. They refuse any address without a
-        // known pod, so a new pod is isolated from its first packet on.
+        // The rules of the first policies are programmed before the pods start. They reject any
+        // address without a known pod, so a new pod is isolated from its first packet.
         if !had_policies && self.pod_rules.isolation.is_some() && self.ranges.is_some() {
             self.program_network();
             self.effects.push(Effect::AwaitProgrammed(self.desired.generation));

@@ -53,7 +53,7 @@ impl NetworkRanges {
 /// The part of the Service proxy's state that is reported to the servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProxyStatus {
-    /// The generation of the programmed rules, routes and names.
+    /// The generation of the programmed rules, routes and DNS records.
     pub programmed: Option<Revision>,
     /// The number of repairs of rules that another program had changed.
     pub repairs: u64,
@@ -105,7 +105,7 @@ pub(super) fn search_paths(
 }
 
 /// The node's pods with their last status. Until this agent has inspected a pod, the status from
-/// the servers counts, because the pod may be older than the agent.
+/// the servers is used, because the pod may be older than the agent.
 fn pods_with_status<'a>(
     objects: &'a Objects,
     statuses: &'a BTreeMap<String, ObservedPod>,

@@ -39,9 +39,9 @@ impl ConditionState {
 pub(super) struct StatusInputs {
     pub(super) facts: MachineFacts,
     pub(super) images: Vec<ContainerImage>,
-    /// The names of the claim directories.
+    /// The names of the PVC directories.
     pub(super) volumes: Vec<String>,
-    /// Why the sizes of claims are not enforced; `None` where they are.
+    /// Why PVC sizes are not enforced; `None` if they are.
     pub(super) why_unlimited: Option<String>,
     pub(super) proxy: ProxyStatus,
     /// The time of the last change of `proxy.reach`.
@@ -49,7 +49,7 @@ pub(super) struct StatusInputs {
     /// The state of the Ingress ports and the time of its last change; `None` without a proxy.
     pub(super) ingress: Option<(ConditionState, Timestamp)>,
     pub(super) is_shutting_down: bool,
-    /// Whether each pressure condition holds, and since when.
+    /// Whether each pressure condition is true, and since when.
     pressures: BTreeMap<Condition, (bool, Timestamp)>,
     started: Timestamp,
 }
@@ -71,7 +71,7 @@ impl StatusInputs {
         }
     }
 
-    /// Records the pressure conditions that hold. One that is unchanged retains its time.
+    /// Records the pressure conditions that are true. An unchanged condition keeps its time.
     pub(super) fn set_pressure(&mut self, holding: &BTreeSet<Condition>, now: Timestamp) {
         for (kind, state) in &mut self.pressures {
             if state.0 != holding.contains(kind) {
@@ -109,14 +109,15 @@ impl StatusInputs {
 
     fn sizes_condition(&self) -> ConditionState {
         let (is_true, reason, message) = match &self.why_unlimited {
-            None => (true, "ProjectQuotas", "no claim can hold more than its size".to_owned()),
+            None => (true, "ProjectQuotas", "PVC sizes are enforced".to_owned()),
             Some(why) => (false, "NoProjectQuotas", why.clone()),
         };
         ConditionState { kind: SIZES_CONDITION, is_true, reason, message }
     }
 }
 
-/// Sets the Ready condition to false because the machine shuts down: the node gets no more pods.
+/// Sets the Ready condition to false because the node is shutting down, so that it gets no more
+/// pods.
 fn set_not_ready(ready: &mut NodeCondition, now: Timestamp) {
     ready.status = "False".to_owned();
     ready.reason = Some("KubeletNotReady".to_owned());

@@ -1,5 +1,4 @@
-//! Chooses the pod that leaves a node with a shortage, and finds pods that exceed their limits on
-//! the disk.
+//! Chooses the pod to evict under node pressure, and finds pods that exceed their disk limits.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -9,7 +8,7 @@ use model::Quantity;
 use super::pressure::{Shortage, Signal};
 use crate::pod::resources;
 
-/// The lowest priority of the cluster's own pods (`system-cluster-critical`), which never leave.
+/// The lowest priority of critical pods (`system-cluster-critical`), which are never evicted.
 const CRITICAL: i32 = 2_000_000_000;
 /// The resource for the files that pods write to the disk.
 const STORAGE: &str = "ephemeral-storage";
@@ -54,12 +53,12 @@ impl PodUse {
     }
 }
 
-/// Whether a pod stays during every shortage of its node.
+/// Whether a pod is exempt from node-pressure eviction.
 pub fn is_critical(pod: &Pod) -> bool {
     pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or_default() >= CRITICAL
 }
 
-/// Chooses the pod that leaves first: a pod that uses more than it requests, then a pod of lower
+/// Chooses the pod to evict first: a pod that uses more than it requests, then a pod of lower
 /// priority, then the pod that is furthest above its request.
 pub fn first_to_leave<'a>(
     pods: impl IntoIterator<Item = (&'a Pod, &'a PodUse)>,
@@ -120,8 +119,7 @@ pub fn has_storage_limits(pod: &Pod) -> bool {
     storage_limit_of(pod).is_some() || volume_limits(pod).next().is_some()
 }
 
-/// The limit on the disk that a pod exceeds, in the kubelet's words; `None` if the pod exceeds
-/// none.
+/// The kubelet's message for the disk limit that a pod exceeds; `None` if it exceeds none.
 pub fn storage_excess(pod: &Pod, used: &PodUse) -> Option<String> {
     let too_large = |(name, limit): &(&str, u64)| used.volumes.get(*name) > Some(limit);
     if let Some((name, limit)) = volume_limits(pod).find(too_large) {

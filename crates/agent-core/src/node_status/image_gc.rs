@@ -29,7 +29,7 @@ pub struct ImageRules {
     pub low_percent: u64,
     /// The age below which an image is never deleted.
     pub age_min: Duration,
-    /// The time after which an unused image is deleted even if the disk has room.
+    /// The time after which an unused image is deleted even if the disk has free space.
     pub unused_max: Option<Duration>,
 }
 
@@ -58,8 +58,9 @@ impl ImageUses {
         }
     }
 
-    /// Chooses the images to delete: the longest unused first, until the disk is down to the lower
-    /// mark. With `is_short`, pods would otherwise have to leave, so every unused image is deleted.
+    /// Chooses the images to delete, least recently used first, until disk usage reaches the low
+    /// threshold. With `is_short`, pods would otherwise be evicted, so every unused image is
+    /// deleted.
     pub fn to_remove<'a>(
         &self,
         images: &'a [StoredImage],
@@ -87,7 +88,7 @@ impl ImageUses {
     }
 }
 
-/// The bytes to free; none while the disk is below the upper mark.
+/// The bytes to free; zero while disk usage is below the high threshold.
 fn excess(disk: Supply, rules: &ImageRules) -> u64 {
     let used = disk.capacity.saturating_sub(disk.available);
     let mark = |percent: u64| disk.capacity / 100 * percent;

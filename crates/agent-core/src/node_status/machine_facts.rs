@@ -12,7 +12,7 @@ use k8s_openapi::{
 
 use crate::NodeFacts;
 
-/// Most pods on a node (Kubernetes' default).
+/// Maximum number of pods on a node (Kubernetes' default).
 const PODS_MAX: &str = "110";
 
 /// The facts of the machine, as of the start of the agent.
@@ -29,8 +29,8 @@ pub struct MachineFacts {
 }
 
 impl MachineFacts {
-    /// The status of the Node, with the engine's images and the folders of claims on the node. Its
-    /// Ready condition says that the agent is alive; when the agent is not, a server changes the
+    /// The status of the Node, with the engine's images and the PVC directories on the node. Its
+    /// Ready condition reports that the agent is alive; when it is not, a server changes the
     /// condition.
     pub fn status(
         &self,
@@ -60,7 +60,7 @@ impl MachineFacts {
                 type_: "Ready".to_owned(),
                 status: "True".to_owned(),
                 reason: Some("AgentReady".to_owned()),
-                message: Some("the agent is in touch".to_owned()),
+                message: Some("agent is posting ready status".to_owned()),
                 last_transition_time: Some(since.clone()),
                 last_heartbeat_time: Some(since),
             }]),

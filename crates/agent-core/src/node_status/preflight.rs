@@ -1,66 +1,66 @@
-//! Judges whether a machine can be a node.
+//! Checks whether a host can be a node.
 //!
-//! In: what `agent::preflight` found on the machine. Out: findings, each with the line that fixes
-//! it. Called when an agent starts, and by `mainstay agent join --check`.
+//! In: the results of `agent::preflight` on the host. Out: findings, each with its fix. Called when
+//! an agent starts, and by `mainstay agent join --check`.
 
 use std::net::{IpAddr, SocketAddr};
 
-/// The oldest engine that runs pods.
+/// The minimum supported engine version.
 const ENGINE_MIN: (u32, u32) = (20, 10);
 
-/// The parts of a machine that a node needs.
+/// The properties of a host that a node depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Machine {
-    /// The engine, or the reason why it does not answer.
+    /// The engine, or the reason why it is unreachable.
     pub engine: Result<Engine, String>,
-    /// The folder of the agent.
+    /// The agent's directory.
     pub folder: String,
-    /// The programs that are not installed, with the package of each.
+    /// The binaries that are not installed, each with its package.
     pub missing: Vec<(&'static str, &'static str)>,
-    /// What the kernel says against rules of nftables, when the agent is to write some.
+    /// The kernel's error for nftables rules, if the agent is configured to write them.
     pub lacks_nf_tables: Option<String>,
-    /// Whether the kernel can make tunnels.
+    /// Whether the kernel supports VXLAN tunnels.
     pub has_vxlan: bool,
     /// Whether the node must encrypt pods' packets (`network.encryption`) and cannot.
     pub lacks_encryption: bool,
-    /// The address of the node; `None` when no link leads to the servers.
+    /// The address of the node; `None` when no interface has a route to the servers.
     pub address: Option<IpAddr>,
-    /// The addresses that another program uses, each with the setting that changes it.
+    /// The addresses in use by another process, each with the setting that changes it.
     pub taken: Vec<(SocketAddr, &'static str)>,
-    /// The server that does not answer, and the reason.
+    /// The unreachable server, and the reason.
     pub silent_server: Option<(String, String)>,
 }
 
-/// What the engine says about itself.
+/// The information that the engine reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Engine {
     /// `28.2.2`
     pub version: String,
-    /// Whether limits of memory hold.
+    /// Whether memory limits are enforced.
     pub limits_memory: bool,
-    /// The folder with its images.
+    /// The directory that contains its images.
     pub root: String,
     /// Whether it confines containers by SELinux.
     pub has_selinux: bool,
-    /// Whether Podman answers in the place of Docker.
+    /// Whether the engine is Podman instead of Docker.
     pub is_podman: bool,
 }
 
-/// How much a finding matters.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Weight {
-    /// Pods do not run, or not all of them.
+    /// Some or all pods cannot run.
     Problem,
-    /// Something works less well than it could.
+    /// Some functionality is degraded.
     Warning,
 }
 
-/// One thing about a machine, and how to mend it.
+/// One issue with a host, and how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// How much it matters.
+    /// The severity.
     pub weight: Weight,
-    /// What was found, and what follows.
+    /// The issue and its consequence.
     pub says: String,
     /// What to do.
     pub fix: String,
@@ -74,13 +74,13 @@ fn warning(says: impl Into<String>, fix: impl Into<String>) -> Finding {
     Finding { weight: Weight::Warning, ..problem(says, fix) }
 }
 
-/// What keeps a machine from being a good node, the worst first; empty when nothing does.
+/// The issues with a host, most severe first; empty if there are none.
 pub fn findings(machine: &Machine) -> Vec<Finding> {
     let mut all = vec![];
     match &machine.engine {
         Ok(engine) => all.extend(about_engine(engine, &machine.folder)),
         Err(why) => all.push(problem(
-            format!("Docker does not answer: {why}"),
+            format!("cannot connect to Docker: {why}"),
             "apt-get install docker.io, or `systemctl start docker`",
         )),
     }
@@ -90,34 +90,35 @@ pub fn findings(machine: &Machine) -> Vec<Finding> {
     }
     if let Some(why) = &machine.lacks_nf_tables {
         all.push(problem(
-            format!("the kernel does not take the rules of `network.proxy: nftables`: {why}"),
+            format!("the kernel rejects the rules for `network.proxy: nftables`: {why}"),
             "set `network.proxy: iptables` in agent.yaml, or install a kernel with nf_tables",
         ));
     }
     if machine.address.is_none() {
         all.push(problem(
-            "no link of this machine leads to the servers",
-            "set `address` in agent.yaml, or connect the machine",
+            "no network interface on this host has a route to the servers",
+            "set `address` in agent.yaml, or connect the host to the network",
         ));
     }
     if let Some((server, why)) = &machine.silent_server {
-        let fix = "let this machine reach that port (TCP), and start the server";
-        all.push(problem(format!("the server at {server} does not answer: {why}"), fix));
+        let fix = "allow TCP connections from this host to that port, and start the server";
+        all.push(problem(format!("the server at {server} is unreachable: {why}"), fix));
     }
     if !machine.has_vxlan {
         all.push(warning(
-            "the kernel has no VXLAN: pods reach only nodes on a network that carries their addresses",
+            "the kernel does not support VXLAN: pods can reach other nodes only over a network that routes pod \
+             addresses",
             "install the kernel's extra modules (linux-modules-extra on Ubuntu)",
         ));
     }
     if machine.lacks_encryption {
         all.push(problem(
-            "the kernel has neither WireGuard nor /dev/net/tun: pods reach no other node encrypted",
+            "the kernel has neither WireGuard nor /dev/net/tun: pod traffic to other nodes cannot be encrypted",
             "modprobe wireguard, or modprobe tun",
         ));
     }
     for (address, setting) in &machine.taken {
-        let says = format!("another program uses {address}");
+        let says = format!("{address} is in use by another process");
         all.push(warning(says, format!("stop it, or set `{setting}` in agent.yaml")));
     }
     all.sort_by_key(|finding| finding.weight);
@@ -128,7 +129,7 @@ fn about_engine(engine: &Engine, folder: &str) -> Vec<Finding> {
     let mut all = vec![];
     let Engine { version, root, .. } = engine;
     if engine.is_podman {
-        let says = format!("the engine is Podman {version}, which is not supported");
+        let says = format!("the container engine is Podman {version}, which is not supported");
         return vec![problem(says, "apt-get install docker.io")];
     }
     let mut numbers = version.split('.').map_while(|part| part.parse::<u32>().ok());
@@ -139,13 +140,15 @@ fn about_engine(engine: &Engine, folder: &str) -> Vec<Finding> {
     }
     if root.starts_with("/var/snap/") {
         all.push(problem(
-            format!("Docker comes from a snap, which does not see {folder}: no container starts"),
+            format!("Docker is installed as a snap, which cannot access {folder}: containers cannot start"),
             "snap remove docker; apt-get install docker.io",
         ));
     }
     if engine.has_selinux {
         all.push(warning(
-            format!("Docker confines containers by SELinux: they must be allowed to read {folder}"),
+            format!(
+                "Docker confines containers with SELinux: they must be allowed to read {folder}"
+            ),
             format!(
                 "semanage fcontext -a -t container_file_t '{folder}(/.*)?'; restorecon -R {folder}"
             ),
@@ -153,9 +156,9 @@ fn about_engine(engine: &Engine, folder: &str) -> Vec<Finding> {
     }
     if !engine.limits_memory {
         all.push(warning(
-            "the kernel does not limit memory: one pod can take all of this machine's",
-            "add `cgroup_enable=memory cgroup_memory=1` to the kernel's command line \
-             (/boot/firmware/cmdline.txt on a Raspberry Pi) and restart the machine",
+            "the kernel does not enforce memory limits: a single pod can use all of this host's memory",
+            "add `cgroup_enable=memory cgroup_memory=1` to the kernel command line (/boot/firmware/cmdline.txt on \
+             a Raspberry Pi) and reboot",
         ));
     }
     all
@@ -219,30 +222,30 @@ mod tests {
         expect![[r#"
             Problem: Docker 19.03.8 is too old
               install Docker 20.10 or newer
-            Problem: Docker comes from a snap, which does not see /var/lib/mainstay/agent: no container starts
+            Problem: Docker is installed as a snap, which cannot access /var/lib/mainstay/agent: containers cannot start
               snap remove docker; apt-get install docker.io
             Problem: conntrack is not installed
               apt-get install conntrack
-            Problem: the kernel does not take the rules of `network.proxy: nftables`: nft failed (exit status: 1): Protocol not supported
+            Problem: the kernel rejects the rules for `network.proxy: nftables`: nft failed (exit status: 1): Protocol not supported
               set `network.proxy: iptables` in agent.yaml, or install a kernel with nf_tables
-            Problem: no link of this machine leads to the servers
-              set `address` in agent.yaml, or connect the machine
-            Problem: the server at 10.0.0.1:6443 does not answer: connection refused
-              let this machine reach that port (TCP), and start the server
-            Problem: the kernel has neither WireGuard nor /dev/net/tun: pods reach no other node encrypted
+            Problem: no network interface on this host has a route to the servers
+              set `address` in agent.yaml, or connect the host to the network
+            Problem: the server at 10.0.0.1:6443 is unreachable: connection refused
+              allow TCP connections from this host to that port, and start the server
+            Problem: the kernel has neither WireGuard nor /dev/net/tun: pod traffic to other nodes cannot be encrypted
               modprobe wireguard, or modprobe tun
-            Warning: Docker confines containers by SELinux: they must be allowed to read /var/lib/mainstay/agent
+            Warning: Docker confines containers with SELinux: they must be allowed to read /var/lib/mainstay/agent
               semanage fcontext -a -t container_file_t '/var/lib/mainstay/agent(/.*)?'; restorecon -R /var/lib/mainstay/agent
-            Warning: the kernel does not limit memory: one pod can take all of this machine's
-              add `cgroup_enable=memory cgroup_memory=1` to the kernel's command line (/boot/firmware/cmdline.txt on a Raspberry Pi) and restart the machine
-            Warning: the kernel has no VXLAN: pods reach only nodes on a network that carries their addresses
+            Warning: the kernel does not enforce memory limits: a single pod can use all of this host's memory
+              add `cgroup_enable=memory cgroup_memory=1` to the kernel command line (/boot/firmware/cmdline.txt on a Raspberry Pi) and reboot
+            Warning: the kernel does not support VXLAN: pods can reach other nodes only over a network that routes pod addresses
               install the kernel's extra modules (linux-modules-extra on Ubuntu)
-            Warning: another program uses 0.0.0.0:80
+            Warning: 0.0.0.0:80 is in use by another process
               stop it, or set `ingress.http` in agent.yaml
         "#]].assert_eq(&text(&bad));
         let none = Machine { engine: Err("no such file".into()), ..good() };
         expect![[r#"
-            Problem: Docker does not answer: no such file
+            Problem: cannot connect to Docker: no such file
               apt-get install docker.io, or `systemctl start docker`
         "#]]
         .assert_eq(&text(&none));
@@ -252,7 +255,7 @@ mod tests {
     fn podman_is_reported_as_unsupported_not_as_old_docker() {
         let podman = Engine { version: "4.3.1".into(), is_podman: true, ..Engine::default() };
         expect![[r#"
-            Problem: the engine is Podman 4.3.1, which is not supported
+            Problem: the container engine is Podman 4.3.1, which is not supported
               apt-get install docker.io
         "#]]
         .assert_eq(&text(&Machine { engine: Ok(podman), ..good() }));

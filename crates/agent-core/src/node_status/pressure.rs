@@ -146,7 +146,7 @@ pub enum Threshold {
 impl Threshold {
     /// Reads `100Mi` or `10%`.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is neither an amount (100Mi) nor a percentage (10%)");
+        let wrong = || format!("{text:?} is neither a quantity (100Mi) nor a percentage (10%)");
         if let Some(percent) = text.strip_suffix('%') {
             let percent = percent.parse().ok().filter(|percent| *percent <= 100);
             return percent.map(Self::Percent).ok_or_else(wrong);
@@ -167,11 +167,11 @@ impl Threshold {
 /// The rules for evicting pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvictionRules {
-    /// Thresholds below which a pod is evicted at once.
+    /// Thresholds below which a pod is evicted immediately.
     pub hard: BTreeMap<Signal, Threshold>,
     /// Thresholds below which a pod is evicted when the shortage has lasted for this time.
     pub soft: BTreeMap<Signal, (Threshold, Duration)>,
-    /// The longest time to stop for a pod that is evicted for a soft threshold.
+    /// The maximum grace period of a pod that is evicted for a soft threshold.
     pub soft_grace_max: Duration,
     /// The time for which a condition stays true after the end of the shortage.
     pub transition: Duration,
@@ -208,7 +208,7 @@ pub struct Shortage {
     pub grace_max: Duration,
 }
 
-/// The time to stop for a pod that is evicted for a hard threshold (as in the kubelet).
+/// The grace period of a pod that is evicted for a hard threshold (as in the kubelet).
 pub const HARD_GRACE: Duration = Duration::from_secs(1);
 
 /// The agent's memory of earlier shortages.
@@ -267,7 +267,7 @@ impl Pressure {
         first
     }
 
-    /// Whether a condition holds, according to the last comparison.
+    /// Whether a condition is true, according to the last comparison.
     pub fn holds(&self, condition: Condition, rules: &EvictionRules, now: Timestamp) -> bool {
         let last = self.last_short.get(&condition);
         last.is_some_and(|last| *last == now || *last + rules.transition > now)

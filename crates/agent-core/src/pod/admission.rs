@@ -21,7 +21,7 @@ const ANY: &str = "0.0.0.0";
 pub struct Refusal {
     /// The reason in the pod's status: one word, such as `NodePorts`.
     pub reason: String,
-    /// The kubelet's sentence about it.
+    /// The kubelet's message for it.
     pub message: String,
 }
 
@@ -38,7 +38,7 @@ impl Refusal {
         Self { reason: format!("OutOf{name}"), message }
     }
 
-    /// The status of the refused pod. It names no containers, because the pod never gets any.
+    /// The status of the rejected pod. It lists no containers, because the pod never gets any.
     pub fn status(&self, pod: &Pod, now: Timestamp) -> PodStatus {
         let class = pod.spec.as_ref().map(|spec| resources::qos(spec).as_str().to_owned());
         PodStatus {
@@ -54,9 +54,9 @@ impl Refusal {
     }
 }
 
-/// The pods that leave a node so that it can run `pod`: only a critical pod on a full node makes
-/// others leave. An error is the first reason why the node cannot run the pod beside `others`.
-/// Without the node's object, only the ports count.
+/// The pods to preempt so that the node can run `pod`: only a critical pod on a full node preempts
+/// others. The error is the first reason why the node cannot run the pod alongside `others`.
+/// Without the Node object, only host ports are checked.
 pub fn admit<'a>(
     pod: &Pod,
     others: &[&'a Pod],
@@ -78,11 +78,11 @@ pub fn admit<'a>(
     refusal.map_or(Ok(leaving), Err)
 }
 
-/// The pods that leave the node so that a critical pod fits, the least important first. `None` when
-/// it would not fit without all pods of lower priority.
+/// The pods to preempt so that a critical pod fits, the least important first. `None` if it would
+/// not fit even after preempting all lower-priority pods.
 ///
-/// As in the kubelet, pods that request nothing leave before those that request something, and pods
-/// with full guarantees leave last.
+/// As in the kubelet, BestEffort pods are preempted before Burstable pods, and Guaranteed pods
+/// last.
 fn leaving_for<'a>(pod: &Pod, others: &[&'a Pod], node: &Node) -> Option<Vec<&'a Pod>> {
     let spec = pod.spec.as_ref()?;
     let priority = |pod: &Pod| pod.spec.as_ref().and_then(|s| s.priority).unwrap_or_default();
@@ -105,7 +105,7 @@ fn leaving_for<'a>(pod: &Pod, others: &[&'a Pod], node: &Node) -> Option<Vec<&'a
     Some(leaving)
 }
 
-/// The resource that the node lacks.
+/// The resource of which the node has too little.
 fn shortage(spec: &PodSpec, others: &[&Pod], node: &Node) -> Option<Refusal> {
     let allocatable = node.status.as_ref()?.allocatable.as_ref()?;
     let (count, most) = (others.len(), allocatable.get("pods").map(Quantity::of));
@@ -133,7 +133,7 @@ fn shortage(spec: &PodSpec, others: &[&Pod], node: &Node) -> Option<Refusal> {
     Some(Refusal::of_resource(name, amounts))
 }
 
-/// Whether the pod asks for a node with other labels.
+/// Whether the pod requires a node with different labels.
 fn mismatch(spec: &PodSpec, object: &Object, node: &Node) -> Option<Refusal> {
     let everything = Toleration { operator: Some("Exists".to_owned()), ..Toleration::default() };
     let tolerant = PodSpec { tolerations: Some(vec![everything]), ..spec.clone() };

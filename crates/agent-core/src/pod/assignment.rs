@@ -69,9 +69,9 @@ pub struct Assignment {
     pub stop_by: Option<Timestamp>,
     /// The longest time for which the pod may be active on this node.
     pub active_max: Option<Duration>,
-    /// The eviction of the pod, if it has to leave the node.
+    /// The eviction of the pod, if it is being evicted.
     pub eviction: Option<Eviction>,
-    /// Whether containers that end are restarted.
+    /// Whether containers that exit are restarted.
     pub restart: RestartPolicy,
     /// The sandbox.
     pub sandbox: SandboxSpec,
@@ -81,12 +81,12 @@ pub struct Assignment {
     pub app: Vec<ContainerSpec>,
     /// Containers that users started to examine the others.
     pub ephemeral: Vec<ContainerSpec>,
-    /// Set when the node lacks the resources that the containers now request; running containers
-    /// keep their present resources.
+    /// Set when the node does not have the resources that the containers now request; running
+    /// containers keep their current resources.
     pub infeasible: Option<String>,
     /// The volumes.
     pub volumes: Vec<VolumeSpec>,
-    /// The logins with which the node pulls the pod's images.
+    /// The registry credentials with which the node pulls the pod's images.
     pub logins: Vec<Login>,
     /// The service account with which the pod's programs use the API.
     pub account: String,
@@ -103,19 +103,19 @@ pub struct Assignment {
 pub enum Goal {
     /// The pod should run.
     Running,
-    /// The pod should run, but may already run on another node: it waits until a server answers.
+    /// The pod should run, but may already run on another node: it waits until a server responds.
     Held,
-    /// The pod has ended (`Succeeded`, `Failed`) and never runs again; its containers are kept for
-    /// their logs.
+    /// The pod has terminated (`Succeeded`, `Failed`) and never runs again; its containers are kept
+    /// for their logs.
     Ended,
-    /// Nothing of the pod should be left.
+    /// The pod should be removed completely.
     Gone,
 }
 
 /// The role of a container in its pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Runs to its end before the next container starts.
+    /// Runs to completion before the next container starts.
     Init,
     /// An init container with `restartPolicy: Always`: the next container starts once this one has
     /// started.
@@ -156,7 +156,7 @@ pub struct ContainerSpec {
     pub resize_restarts: (bool, bool),
     /// The name of the container whose processes this container sees.
     pub target: Option<String>,
-    /// The rights of the container.
+    /// The security settings of the container.
     pub security: Security,
     /// The probes.
     pub probes: BTreeMap<probe::Kind, ProbeSpec>,
@@ -187,8 +187,7 @@ pub struct Process {
     pub tty: bool,
     /// Whether the container's input stays open.
     pub stdin: bool,
-    /// Whether the container's input ends when the first client that attached to it ends its own
-    /// input.
+    /// Whether the container's stdin closes when the first attached client closes its own.
     pub stdin_once: bool,
 }
 
@@ -293,8 +292,8 @@ impl Assignment {
         })
     }
 
-    /// The assignment of a pod whose object is gone: the labels of the containers are enough to
-    /// remove the pod.
+    /// The assignment of a pod whose object no longer exists: the labels of the containers are
+    /// enough to remove the pod.
     pub fn orphan(key: Key, uid: &str, grace: Duration) -> Self {
         Self {
             key,
@@ -327,7 +326,7 @@ impl Assignment {
         Self { wanted: Goal::Gone, ..self }
     }
 
-    /// The assignment of a pod that never runs again; a pod that has to go still goes.
+    /// The assignment of a pod that never runs again; a pod that is being removed is still removed.
     #[must_use]
     pub fn ended(self) -> Self {
         let wanted = if self.wanted == Goal::Gone { Goal::Gone } else { Goal::Ended };
@@ -343,7 +342,7 @@ impl Assignment {
         Self { wanted, stop_by, ..self }
     }
 
-    /// The assignment of a pod that has to leave its node.
+    /// The assignment of an evicted pod.
     #[must_use]
     pub fn evicted(self, eviction: Eviction) -> Self {
         Self { grace: self.grace.min(eviction.grace_max), eviction: Some(eviction), ..self }
@@ -395,8 +394,8 @@ impl ContainerSpec {
         self.security.refusal(image)
     }
 
-    /// Whether a running container must make way for a new one. In a running pod, only the image of
-    /// a container can change ([`resources`] change in place), so nothing else is compared: a new
+    /// Whether a running container must be replaced. In a running pod, only the image of a
+    /// container can change ([`resources`] change in place), so nothing else is compared: a new
     /// default, or another release of the agent, never stops a container.
     pub fn replaces(&self, container: &Container) -> bool {
         !container.image.is_empty() && container.image != self.image
@@ -422,9 +421,9 @@ fn wanted(pod: &Pod) -> Goal {
 }
 
 /// Whether the cluster may have only one copy of a pod, which could also start on another node. A
-/// pod with a folder of this node can run nowhere else.
+/// pod with a local volume directory cannot run anywhere else.
 fn is_single(pod: &Pod, volumes: &[VolumeSpec]) -> bool {
-    if volumes.iter().any(|volume| matches!(volume.source, Ok(Source::Folder { .. }))) {
+    if volumes.iter().any(|volume| matches!(volume.source, Ok(Source::SourceDirectory { .. }))) {
         return false;
     }
     let mut owners = pod.metadata.owner_references.iter().flatten();
@@ -493,8 +492,8 @@ fn container(
     }
 }
 
-/// The settings that a container copies from its pod. Past the budget it has none, and is not
-/// created, because its environment is refused.
+/// The settings that a container inherits from its pod. Over budget it gets none, and is not
+/// created, because its environment is rejected.
 fn pod_settings(
     c: &core::Container,
     spec: &PodSpec,

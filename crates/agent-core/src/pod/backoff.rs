@@ -1,4 +1,4 @@
-//! The pauses after failures.
+//! Back-off delays after failures.
 
 use std::time::Duration;
 

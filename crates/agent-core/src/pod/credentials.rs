@@ -43,24 +43,24 @@ pub struct CertificateNeed {
     pub key_type: String,
     /// The longest lifetime in seconds; the signer may choose a shorter one.
     pub seconds: Option<i32>,
-    /// What the pod tells the signer.
+    /// The annotations passed to the signer.
     pub annotations: BTreeMap<String, String>,
 }
 
 /// A credential that the cluster issued.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// The text of a token, or a private key and its certificates as PEM. Every program that has it
-    /// has the rights of the pod.
+    /// The text of a token, or a private key and its certificates as PEM. Any process that has it
+    /// has the pod's permissions.
     pub text: String,
-    /// The end of its validity.
+    /// The expiry time.
     pub expires: Timestamp,
-    /// The time at which it should be renewed, if its signer says so.
+    /// The time at which it should be renewed, if its signer specifies one.
     pub renew_at: Option<Timestamp>,
 }
 
-/// The credentials of one pod, each with the reason when it was refused. A credential is missing
-/// while its first request runs.
+/// The credentials of one pod, each with the reason if it was denied. A credential is missing while
+/// its first request is in flight.
 pub type Credentials = BTreeMap<CredentialNeed, Result<Credential, String>>;
 
 impl std::fmt::Debug for Credential {
@@ -70,13 +70,13 @@ impl std::fmt::Debug for Credential {
 }
 
 impl CredentialNeed {
-    /// The token that a source of a projected volume asks for.
+    /// The token that a projected volume source requests.
     pub fn token(source: &ServiceAccountTokenProjection) -> Self {
         let audience = source.audience.clone().unwrap_or_default();
         Self::Token { audience, seconds: source.expiration_seconds.unwrap_or(SECONDS) }
     }
 
-    /// The certificate that a source of a projected volume asks for.
+    /// The certificate that a projected volume source requests.
     pub fn certificate(source: &PodCertificateProjection) -> Self {
         Self::Certificate(CertificateNeed {
             signer: source.signer_name.clone(),

@@ -19,8 +19,8 @@ pub(crate) fn until(want: &Assignment, seen: &PodState, now: Timestamp) -> Optio
     Some(seen.memory.clock_steps.corrected(since, now) + want.active_max?)
 }
 
-/// Whether the pod was active for too long. A pod that ended before its deadline was not, even when
-/// its node notices the end later.
+/// Whether the pod exceeded its deadline. A pod that terminated before its deadline did not, even
+/// if its node notices the termination later.
 pub fn is_exceeded(want: &Assignment, seen: &PodState, now: Timestamp) -> bool {
     let Some(until) = until(want, seen, now) else { return false };
     let ends = want.app.iter().filter_map(|c| seen.newest(&c.name)?.state.exit());

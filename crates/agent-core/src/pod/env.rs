@@ -44,7 +44,7 @@ impl<'a> Scope<'a> {
             Some(Err(why)) => Err(match need {
                 CredentialNeed::Token { .. } => format!("failed to fetch token: {why}"),
                 CredentialNeed::Certificate(need) => {
-                    format!("no certificate of signer {:?}: {why}", need.signer)
+                    format!("failed to get a certificate from signer {:?}: {why}", need.signer)
                 }
             }),
             None => Err(String::new()),
@@ -56,28 +56,28 @@ impl<'a> Scope<'a> {
         service_env(self.objects, self.namespace(), links != Some(false))
     }
 
-    /// The ConfigMap with this name in the pod's namespace; an error in Kubernetes' words when it
-    /// is missing.
-    pub fn config_map(&self, name: &str) -> Result<&'a ConfigMap, String> {
+    /// The ConfigMap with this name in the pod's namespace; Kubernetes' error message if it is
+    /// missing.
+    pub fn config_map(&self, name: &str) -> Result<&'a ConfigMap, LookupError> {
         let key = Key::of::<ConfigMap>(self.namespace(), name);
         let found = self.objects.get(&key);
         found.map_or(Ok(()), opened)?;
         let found = found.and_then(Object::view);
-        found.ok_or_else(|| format!("configmap {name:?} not found"))
+        found.ok_or_else(|| LookupError::Missing(format!("configmap {name:?} not found")))
     }
 
-    /// The Secret with this name in the pod's namespace; an error in Kubernetes' words when it is
+    /// The Secret with this name in the pod's namespace; Kubernetes' error message if it is
     /// missing.
-    pub fn secret(&self, name: &str) -> Result<&'a Secret, String> {
+    pub fn secret(&self, name: &str) -> Result<&'a Secret, LookupError> {
         let key = Key::of::<Secret>(self.namespace(), name);
         let found = self.objects.get(&key);
         found.map_or(Ok(()), opened)?;
         let found = found.and_then(Object::view);
-        found.ok_or_else(|| format!("secret {name:?} not found"))
+        found.ok_or_else(|| LookupError::Missing(format!("secret {name:?} not found")))
     }
 
-    /// The volume of a claim in the pod's namespace. The error is empty while the claim has no
-    /// volume: the servers report the reason.
+    /// The volume of a PVC in the pod's namespace. The error is empty while the PVC is unbound: the
+    /// servers report the reason.
     pub fn volume(&self, claim: &str) -> Result<(&'a Key, &'a PersistentVolume), String> {
         let key = Key::of::<PersistentVolumeClaim>(self.namespace(), claim);
         let object = self.objects.get(&key).ok_or_else(String::new)?;
@@ -192,29 +192,46 @@ impl<'a> Scope<'a> {
         Ok(Some(String::new()))
     }
 
-    fn no_key(&self, key: &str, kind: &str, name: &str) -> String {
-        format!("couldn't find key {key} in {kind} {}/{name}", self.namespace())
+    fn no_key(&self, key: &str, kind: &str, name: &str) -> LookupError {
+        LookupError::Missing(format!(
+            "couldn't find key {key} in {kind} {}/{name}",
+            self.namespace()
+        ))
     }
 }
 
-/// Refuses an object that the servers could not decrypt, because its values are encrypted.
-fn opened(object: &Object) -> Result<(), String> {
+/// Rejects an object that the servers could not decrypt, because its values are still encrypted.
+fn opened(object: &Object) -> Result<(), LookupError> {
     match Seal::of(object) {
         None => Ok(()),
-        Some(seal) => Err(format!(
-            "{} is sealed, and the server that leads cannot open it: give every server a key of \
-             one of {} (source.decryption.ageKeyFile)",
+        Some(seal) => Err(LookupError::Undecryptable(format!(
+            "{} is sealed and the leader cannot decrypt it; give every server the private key for one of {} \
+             (source.decryption.ageKeyFile)",
             object.key(),
             seal.recipients()
-        )),
+        ))),
     }
 }
 
-fn optional<T>(value: Result<T, String>, optional: Option<bool>) -> Result<Option<T>, String> {
+/// The reason why a ConfigMap, a Secret or one of their keys cannot be used.
+#[derive(Debug)]
+pub enum LookupError {
+    /// It does not exist.
+    Missing(String),
+    /// It exists, but its values are still encrypted.
+    Undecryptable(String),
+}
+
+/// Applies the `optional` field of a reference. It excuses only a missing object or key: a
+/// container must not start without a Secret that exists.
+pub(crate) fn optional<T>(
+    value: Result<T, LookupError>,
+    optional: Option<bool>,
+) -> Result<Option<T>, String> {
     match value {
         Ok(value) => Ok(Some(value)),
-        Err(_) if optional == Some(true) => Ok(None),
-        Err(message) => Err(message),
+        Err(LookupError::Missing(_)) if optional == Some(true) => Ok(None),
+        Err(LookupError::Missing(message) | LookupError::Undecryptable(message)) => Err(message),
     }
 }
 
@@ -265,7 +282,9 @@ pub fn resolve(
     // An environment variable ends at a zero byte: Docker would cut the value there without an
     // error.
     match env.iter().find(|(k, v)| k.contains(['\0', '=']) || v.contains('\0')) {
-        Some((name, _)) => Err(format!("environment variable {name:?} cannot be passed on")),
+        Some((name, _)) => Err(format!(
+            "invalid environment variable {name:?}: contains a NUL byte, or '=' in its name"
+        )),
         None => Ok(env),
     }
 }
@@ -288,10 +307,7 @@ fn set(
 
 fn too_long(what: &str, text: &str) -> String {
     let start: String = text.chars().take(64).collect();
-    format!(
-        "{what} {start:?} is longer than 128 KiB, the most that Linux passes to a program: put \
-         the value into a volume"
-    )
+    format!("{what} {start:?} exceeds the Linux limit of 128 KiB; put the value in a volume")
 }
 
 /// Replaces `$(NAME)` by the variable, and `$$` by `$`; a reference to an unknown variable is not
@@ -304,7 +320,7 @@ pub fn expand(
     let (expanded, _) = replace(text, env);
     budget.charge(expanded.len())?;
     if expanded.len() > STRING_BYTES_MAX {
-        return Err(too_long("the argument", text));
+        return Err(too_long("argument", text));
     }
     Ok(expanded)
 }
@@ -324,8 +340,8 @@ pub fn expand_known(
     unknown.map_or(Ok(expanded), |name| Err(format!("missing value for {name:?}")))
 }
 
-/// The text with its references replaced, and the first unknown variable. The work ends as soon as
-/// the result is longer than [`STRING_BYTES_MAX`]; callers refuse such a result.
+/// The text with its references replaced, and the first unknown variable. Stops as soon as the
+/// result is longer than [`STRING_BYTES_MAX`]; callers reject such a result.
 fn replace<'a>(text: &'a str, env: &BTreeMap<String, String>) -> (String, Option<&'a str>) {
     let mut unknown = None;
     let mut out = String::with_capacity(text.len());
@@ -405,6 +421,13 @@ mod tests {
             Err(message) => format!("error: {message}\n"),
         };
         expect.assert_eq(&got);
+    }
+
+    #[test]
+    fn optional_reference_does_not_excuse_an_undecryptable_secret() {
+        let lookup = |error| optional(Err::<(), _>(error), Some(true));
+        assert_eq!(lookup(LookupError::Missing("not found".into())), Ok(None));
+        assert_eq!(lookup(LookupError::Undecryptable("sealed".into())), Err("sealed".into()));
     }
 
     #[test]

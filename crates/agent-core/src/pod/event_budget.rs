@@ -1,13 +1,13 @@
 //! Limits the events that the agent sends about one pod.
 //!
-//! Each event is an entry of the log and a write to the disk of every server, so a probe that fails
-//! each second must not fill the log.
+//! Each event is a Raft log entry and a disk write on every server, so a probe that fails every
+//! second must not fill the Raft log.
 
 use std::time::Duration;
 
 use model::Timestamp;
 
-/// Most events that a pod may send at once (as in client-go's filter against spam).
+/// Maximum burst of events for a pod (as in client-go's spam filter).
 pub const BURST: u32 = 25;
 /// Time after which one more event is allowed (as in the kubelet).
 pub const REFILL: Duration = Duration::from_secs(300);

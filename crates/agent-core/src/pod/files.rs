@@ -17,8 +17,9 @@ pub struct PodDns {
     pub host: String,
 }
 
-/// Most search domains and most name servers that resolvers read (glibc's older `MAXDNSRCH`, and
-/// `MAXNS`; Kubernetes' validation allows 32 domains, and glibc 2.26 and later reads all of them).
+/// Maximum numbers of search domains and name servers that resolvers read (glibc's older
+/// `MAXDNSRCH`, and `MAXNS`; Kubernetes' validation allows 32 domains, and glibc 2.26 and later
+/// reads all of them).
 const SEARCH_MAX: usize = 32;
 const NAMESERVERS_MAX: usize = 3;
 
@@ -40,8 +41,9 @@ pub fn resolv_conf(spec: &PodSpec, namespace: &str, dns: &PodDns) -> String {
             search.extend(read(&dns.host).1.into_iter().filter(|domain| domain != "."));
             // The second resolver does not displace one that the pod names itself.
             let own = spec.dns_config.as_ref().and_then(|config| config.nameservers.as_ref());
-            let has_room = own.map_or(0, Vec::len) + 2 <= NAMESERVERS_MAX;
-            let servers = [server].into_iter().chain(has_room.then_some(SECOND_RESOLVER.into()));
+            let has_disk_space = own.map_or(0, Vec::len) + 2 <= NAMESERVERS_MAX;
+            let servers =
+                [server].into_iter().chain(has_disk_space.then_some(SECOND_RESOLVER.into()));
             (servers.map(|ip| ip.to_string()).collect(), search, vec!["ndots:5".to_owned()])
         }
         (_, "None") => (vec![], vec![], vec![]),
@@ -50,7 +52,7 @@ pub fn resolv_conf(spec: &PodSpec, namespace: &str, dns: &PodDns) -> String {
     if let Some(config) = &spec.dns_config {
         servers.extend(config.nameservers.iter().flatten().cloned());
         search.extend(config.searches.iter().flatten().cloned());
-        // Of options with the same name, the last one holds.
+        // Of options with the same name, the last one takes precedence.
         let (mut names, mut own) = (std::collections::BTreeSet::new(), vec![]);
         for option in config.options.iter().flatten().rev() {
             let name = option.name.as_deref().unwrap_or_default();
@@ -68,9 +70,9 @@ pub fn search_domains(spec: &PodSpec, namespace: &str, dns: &PodDns) -> Vec<Stri
     read(&resolv_conf(spec, namespace, dns)).1
 }
 
-/// The `resolv.conf` of a node in the form for its pods. `resolved` is the file in which
-/// systemd-resolved names the real resolvers: its own address 127.0.0.53, which is in the node's
-/// file, does not answer in a pod's network.
+/// A node's `resolv.conf`, adapted for its pods. `resolved` is the file in which systemd-resolved
+/// lists the upstream resolvers: its own address 127.0.0.53, which is in the node's file, is
+/// unreachable from a pod's network.
 pub fn node_resolv_conf(own: String, resolved: Option<String>) -> String {
     let is_loopback = |server: &String| server.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let servers = read(&own).0;

@@ -77,11 +77,11 @@ pub enum Action {
         /// The port.
         port: u16,
     },
-    /// Asks a gRPC server at the pod's address whether it is healthy.
+    /// Calls the gRPC health service at the pod's address.
     Grpc {
         /// The port.
         port: u16,
-        /// The service whose health is asked for; empty for the server itself.
+        /// The service to check; empty for the server itself.
         service: String,
     },
     /// Waits (lifecycle hooks only).
@@ -93,9 +93,9 @@ pub enum Action {
 /// The outcome of one probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The container answered as expected.
+    /// The container responded as expected.
     Success,
-    /// The reason why the container did not answer as expected.
+    /// The reason why the container did not respond as expected.
     Failure(String),
     /// The probe could not run, so it does not count.
     Unknown,
@@ -108,7 +108,7 @@ pub struct State {
     pub run: u32,
     /// Whether the last probe succeeded; `None` before the first probe.
     pub last: Option<bool>,
-    /// The result that counts: the last one that reached its threshold.
+    /// The effective result: the last one that reached its threshold.
     pub result: Option<bool>,
     /// The time at which the last probe began.
     pub begun: Option<Timestamp>,
@@ -185,10 +185,10 @@ fn action(probe: &Probe, container: &Container) -> Action {
         let service = grpc.service.clone().unwrap_or_default();
         return match u16::try_from(grpc.port) {
             Ok(port) => Action::Grpc { port, service },
-            Err(_) => Action::Unsupported(format!("{} is not a port", grpc.port)),
+            Err(_) => Action::Unsupported(format!("{} is not a valid port", grpc.port)),
         };
     }
-    Action::Unsupported("this kind of probe is not supported".to_owned())
+    Action::Unsupported("this probe type is not supported".to_owned())
 }
 
 pub(crate) fn tcp(socket: &TCPSocketAction, container: &Container) -> Action {

@@ -6,8 +6,8 @@ use super::{
     state::{Container, Exit, PodState},
 };
 
-/// Whether the pod has ended by itself: all containers have ended and none may be restarted, or an
-/// init container has failed for good.
+/// Whether the pod has terminated on its own: all containers have exited and none may be restarted,
+/// or an init container has failed permanently.
 pub(crate) fn is_over(want: &Assignment, seen: &PodState) -> bool {
     let ended = |c: &ContainerSpec| {
         let exit = seen.newest(&c.name).and_then(|c| c.state.exit());

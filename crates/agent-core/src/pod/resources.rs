@@ -68,7 +68,7 @@ pub struct Limits {
     pub cpu_shares: i64,
     /// Microseconds of CPU in each [`CPU_PERIOD_US`].
     pub cpu_quota_us: i64,
-    /// Most memory, in bytes.
+    /// The memory limit in bytes.
     pub memory_bytes: i64,
     /// The kernel's order when memory runs out: from -997 (killed last) to 1000 (killed first).
     pub oom_score_adj: i64,
@@ -76,7 +76,7 @@ pub struct Limits {
 
 /// The kernel's default accounting period; a limit of 1 CPU is a quota of the whole period.
 pub const CPU_PERIOD_US: i64 = 100_000;
-/// The kernel refuses smaller quotas.
+/// The kernel rejects smaller quotas.
 const CPU_QUOTA_US_MIN: i64 = 1_000;
 /// The kernel's smallest weight.
 const CPU_SHARES_MIN: i64 = 2;
@@ -186,7 +186,7 @@ fn kernel_limits(of: Option<&ResourceRequirements>, qos: Qos, node_memory_bytes:
     }
 }
 
-/// Burstable: 1000 - 1000 × request / capacity, held between 3 and 999 so that the score stays
+/// Burstable: 1000 - 1000 × request / capacity, clamped between 3 and 999 so that the score stays
 /// between those of the other two classes
 /// (kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction, "oom_score_adj").
 fn oom_score_adj(qos: Qos, request_bytes: i64, node_memory_bytes: i64) -> i64 {

@@ -1,5 +1,5 @@
-//! Whether a container that ended starts again, alone or with all containers of its pod: the pod's
-//! policy, the container's own, and the container's rules for exit codes.
+//! Whether an exited container is restarted, alone or with all containers of its pod: the pod's
+//! policy, the container's own, and the container's exit code rules.
 
 use std::collections::BTreeMap;
 
@@ -84,9 +84,9 @@ impl Restart {
     }
 }
 
-/// The time from which on all containers of the pod are made again, because one of them ended with
-/// an exit code for which its rules say so. The first rule that matches counts. An init container
-/// that has succeeded restarts nothing.
+/// The time from which all containers of the pod are recreated, because one of them exited with a
+/// code for which its rules require that. The first matching rule applies. An init container that
+/// has succeeded restarts nothing.
 pub(crate) fn whole_pod_since(
     want: &Assignment,
     sandbox: &Sandbox,

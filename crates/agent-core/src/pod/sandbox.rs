@@ -14,7 +14,7 @@ use super::{
     resources::{self, Limits},
 };
 
-/// Most bytes of a host name that the kernel takes.
+/// The kernel's maximum host name length in bytes.
 const HOSTNAME_BYTES_MAX: usize = 64;
 
 /// The container that holds the pod's namespaces.
@@ -51,9 +51,9 @@ pub struct SandboxSpec {
 pub enum NetworkMode {
     /// The pod uses the node's network.
     Host,
-    /// The sandbox makes a network namespace, and the agent connects the namespace to the bridge.
+    /// The sandbox creates a network namespace, and the agent connects the namespace to the bridge.
     Bridge,
-    /// The engine makes the namespace and connects it.
+    /// The engine creates the namespace and connects it.
     Engine,
 }
 
@@ -70,12 +70,12 @@ pub enum Users {
 }
 
 impl SandboxSpec {
-    /// The way in which the sandbox gets its network, on an engine whose containers have users of
-    /// their own or not.
+    /// How the sandbox gets its network, depending on whether the engine's containers have their
+    /// own user namespaces.
     ///
-    /// Containers that join a network namespace join its user namespace, so a namespace of the
-    /// sandbox's program would have the wrong users there. Another runtime may keep the program
-    /// away from the kernel.
+    /// Containers that join a network namespace also join its user namespace, so a namespace
+    /// created by the sandbox process would have the wrong users there. Another runtime may isolate
+    /// that process from the kernel.
     pub fn network(&self, has_own_users: bool) -> NetworkMode {
         let has_own_users = has_own_users && self.users != Users::Host;
         match (self.host_network, has_own_users || self.runtime.is_some()) {
@@ -140,8 +140,8 @@ fn hostname(spec: &PodSpec, short: &str, namespace: &str, domain: &str) -> Resul
     }
 }
 
-/// An engine with user namespaces refuses pods that are privileged or share the node's network,
-/// processes or IPC, unless they share the node's users, too.
+/// An engine with user namespaces rejects pods that are privileged or share the node's network, PID
+/// or IPC namespace, unless they also share its user namespace.
 fn users(spec: &PodSpec) -> Users {
     let is_privileged =
         |c: &Container| c.security_context.as_ref().and_then(|s| s.privileged) == Some(true);

@@ -1,10 +1,10 @@
-//! The rights of a container, and the engine's options for them.
+//! The security settings of a container, and the corresponding engine options.
 
 use k8s_openapi::api::core::v1::{Container, PodSpec, SELinuxOptions};
 
 use super::state::Image;
 
-/// The rights of a container.
+/// The security settings of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Security {
     /// The user id; `None` for the image's user.
@@ -21,7 +21,7 @@ pub struct Security {
     pub read_only_root: bool,
     /// Whether processes are kept from gaining privileges.
     pub no_new_privileges: bool,
-    /// Whether an image that runs as root is refused.
+    /// Whether an image that runs as root is rejected.
     pub non_root: bool,
     /// The filter of the container's system calls.
     pub seccomp: Profile,
@@ -88,7 +88,7 @@ impl SecurityModules {
 }
 
 impl Security {
-    /// The rights of a container. The settings of the pod hold where the container has none.
+    /// The security settings of a container. The pod's settings apply where the container has none.
     pub fn of(c: &Container, spec: &PodSpec) -> Self {
         let pod = spec.security_context.as_ref();
         let own = c.security_context.as_ref();
@@ -151,12 +151,12 @@ impl Security {
         }
     }
 
-    /// The reason why a container with these rights cannot be created from this image, in
-    /// Kubernetes' words for `CreateContainerConfigError`.
+    /// The reason why a container with these settings cannot be created from this image, with
+    /// Kubernetes' message for `CreateContainerConfigError`.
     pub fn refusal(&self, image: Option<&Image>) -> Option<String> {
         if self.only_named_groups && self.group.is_none() {
-            let text = "supplementalGroupsPolicy: Strict needs securityContext.runAsGroup here: \
-                        without it Docker adds the groups that the image gives its user";
+            let text = "supplementalGroupsPolicy: Strict requires securityContext.runAsGroup: without it, Docker adds \
+                 the groups that the image defines for its user";
             return Some(text.to_owned());
         }
         let of_image = match image {
@@ -164,12 +164,23 @@ impl Security {
             _ => "",
         };
         let user = self.user.map_or_else(|| of_image.to_owned(), |user| user.to_string());
-        let root = matches!(user.split(':').next().unwrap_or_default(), "" | "0" | "root");
-        (self.non_root && root && image.is_some())
-            .then(|| "container has runAsNonRoot and image will run as root".to_owned())
+        if !self.non_root || image.is_none() {
+            return None;
+        }
+        // A name can have any id in the image's /etc/passwd, so only a number can be checked.
+        let user = user.split(':').next().unwrap_or_default();
+        if matches!(user, "" | "root") || user.parse() == Ok(0_i64) {
+            return Some("container has runAsNonRoot and image will run as root".to_owned());
+        }
+        user.parse::<u32>().is_err().then(|| {
+            format!(
+                "container has runAsNonRoot and image has non-numeric user ({user}), cannot verify \
+                 user is non-root"
+            )
+        })
     }
 
-    /// Whether the engine must be asked for its modules before the container is made.
+    /// Whether the engine's security modules must be queried before the container is created.
     pub fn needs_modules(&self) -> bool {
         self.app_armor != Profile::Unset || !self.se_linux.is_empty()
     }
@@ -243,6 +254,20 @@ mod tests {
             "containers": [{"name": "c", "securityContext": own}]});
         let spec: PodSpec = serde_json::from_value(spec).unwrap();
         Security::of(&spec.containers[0], &spec)
+    }
+
+    #[test]
+    fn run_as_non_root_requires_a_numeric_user_other_than_zero() {
+        let refusal = |own: Value, user: &str| {
+            let image = Image::Present { id: "i".into(), user: user.into() };
+            security(json!({"runAsNonRoot": true}), own).refusal(Some(&image)).unwrap_or_default()
+        };
+        for root in ["", "root", "0", "00", "+0", "-0", "0:7"] {
+            assert!(refusal(json!({}), root).contains("will run as root"), "{root}");
+        }
+        assert!(refusal(json!({}), "app").contains("non-numeric user (app)"));
+        assert_eq!(refusal(json!({}), "1000:0"), "");
+        assert_eq!(refusal(json!({"runAsUser": 7}), "app"), "");
     }
 
     #[test]

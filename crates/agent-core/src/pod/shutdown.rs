@@ -1,4 +1,4 @@
-//! The order in which pods end when their machine shuts down
+//! The order in which pods terminate when their node shuts down
 //! (kubernetes.io/docs/concepts/cluster-administration/node-shutdown).
 
 use std::time::Duration;
@@ -10,13 +10,13 @@ use crate::node_status::eviction::Eviction;
 /// The pods from one priority up to the priority of the next group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PriorityGroup {
-    /// The lowest priority of the group. Pods below all groups end with the first group.
+    /// The lowest priority of the group. Pods below all groups terminate with the first group.
     pub priority: i32,
     /// The longest time that the pods of the group may take to stop.
     pub grace: Duration,
 }
 
-/// Pods that end together.
+/// Pods that terminate together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wave {
     /// The uids of the pods.
@@ -26,7 +26,7 @@ pub struct Wave {
 }
 
 impl Wave {
-    /// The eviction of each pod of the wave, in the kubelet's words.
+    /// The eviction of each pod of the wave, with the kubelet's message.
     pub fn eviction(&self) -> Eviction {
         let message = "Pod was terminated in response to imminent node shutdown.";
         let (reason, grace_max) = ("Terminated".to_owned(), self.grace);
@@ -34,7 +34,7 @@ impl Wave {
     }
 }
 
-/// The waves in which the pods end, the lowest priority first.
+/// The waves in which the pods terminate, the lowest priority first.
 pub fn waves(pods: &[Pod], groups: &[PriorityGroup]) -> Vec<Wave> {
     let mut groups = groups.to_vec();
     groups.sort_by_key(|group| group.priority);

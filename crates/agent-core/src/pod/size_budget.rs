@@ -1,15 +1,15 @@
-//! Limits the bytes that the agent makes from one pod.
+//! Limits the bytes that the agent generates from one pod.
 //!
 //! A small pod can refer to the same large value many times. Each copy is charged before the next
-//! one is made, so the memory and time for a pod are bounded whatever its manifest says.
+//! one is created, so the memory and time for a pod are bounded regardless of its manifest.
 
-/// Most bytes of one variable with its name, or of one argument: Linux starts no program with a
-/// longer one (`MAX_ARG_STRLEN`, which includes the final zero byte).
+/// Maximum bytes of one variable with its name, or of one argument: Linux cannot start a process
+/// with a longer one (`MAX_ARG_STRLEN`, which includes the final zero byte).
 pub const STRING_BYTES_MAX: usize = (128 << 10) - 1;
-/// Most bytes of the variables, arguments and settings of all containers of a pod. Linux usually
-/// takes 2 MiB for one program.
+/// Maximum bytes of the variables, arguments and settings of all containers of a pod. Linux usually
+/// allows 2 MiB for one process.
 pub const CONTAINERS_BYTES_MAX: usize = 8 << 20;
-/// Most bytes of the files in all volumes of a pod: two volumes of the largest size.
+/// Maximum bytes of the files in all volumes of a pod: two volumes of the largest size.
 pub const VOLUMES_BYTES_MAX: usize = 32 << 20;
 /// The memory that a value needs beside its content, so that empty values count too.
 const OVERHEAD_BYTES: usize = 32;
@@ -24,7 +24,7 @@ pub struct SizeBudget {
 
 /// A pod needs more than its budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{subject} need more than {} MiB together: use fewer or smaller ones", bytes_max >> 20)]
+#[error("{subject} exceed {} MiB in total; reduce their number or size", bytes_max >> 20)]
 pub struct BudgetError {
     subject: &'static str,
     bytes_max: usize,
@@ -40,14 +40,14 @@ impl From<BudgetError> for String {
 impl SizeBudget {
     /// The budget for all containers of a pod.
     pub fn of_containers() -> Self {
-        let subject = "the variables, arguments and settings of the pod's containers";
+        let subject = "the environment variables, arguments and settings of the pod's containers";
         Self { subject, bytes_max: CONTAINERS_BYTES_MAX, used_bytes: 0 }
     }
 
     /// The budget for all volumes of a pod.
     pub fn of_volumes() -> Self {
         Self {
-            subject: "the files of the pod's volumes",
+            subject: "the files in the pod's volumes",
             bytes_max: VOLUMES_BYTES_MAX,
             used_bytes: 0,
         }

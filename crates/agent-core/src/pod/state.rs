@@ -41,7 +41,7 @@ pub mod labels {
     pub const HASH: &str = "io.mainstay.container.hash";
     /// The id of the sandbox that the container was joined to.
     pub const SANDBOX: &str = "io.mainstay.sandbox.id";
-    /// Marks a setting that this host refused (`oom`).
+    /// Marks a setting that this host rejected (`oom`).
     pub const DEGRADED: &str = "io.mainstay.degraded";
     /// The file of the container's termination message, inside the container.
     pub const MESSAGE: &str = "io.mainstay.container.message";
@@ -60,8 +60,8 @@ pub struct PodState {
     pub directory: bool,
     /// The images of the pod's containers, by reference.
     pub images: BTreeMap<String, Image>,
-    /// The time from which on all containers are made again (`RestartAllContainers`): those that
-    /// were created before it are stopped, or do not count.
+    /// The time from which all containers are recreated (`RestartAllContainers`): those created
+    /// earlier are stopped or ignored.
     pub restarted: Option<Timestamp>,
     /// Whether the node's disk is running out.
     pub disk_is_full: bool,
@@ -118,20 +118,20 @@ pub enum State {
     Created,
     /// Running since this time.
     Running(Timestamp),
-    /// Ended, or its start failed.
+    /// Exited, or failed to start.
     Exited(Exit),
 }
 
-/// How a container ended.
+/// How a container exited.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exit {
     /// The exit code; 128 + signal when a signal ended the container.
     pub code: i32,
     /// When the container started.
     pub started: Timestamp,
-    /// When the container ended.
+    /// When the container exited.
     pub finished: Timestamp,
-    /// Whether the kernel ended the container because it used too much memory.
+    /// Whether the kernel killed the container because it used too much memory.
     pub oom: bool,
     /// The error when the container failed to start; empty when it started.
     pub error: String,
@@ -162,7 +162,7 @@ pub enum Image {
     },
     /// The last pull failed.
     Failed {
-        /// The answer of the daemon or registry.
+        /// The error from the daemon or registry.
         message: String,
         /// The number of failures in a row.
         count: u32,
@@ -171,8 +171,8 @@ pub enum Image {
     },
 }
 
-/// An agent's memory of a pod, which is lost when the agent ends. A new agent starts without it and
-/// brings the pod to the same state.
+/// An agent's in-memory state of a pod, which is lost when the agent exits. A new agent starts
+/// without it and brings the pod to the same state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Memory {
     /// Probes, by container id and kind.
@@ -187,13 +187,14 @@ pub struct Memory {
     /// The last limits that were set on running containers, by id. When the engine sets other
     /// values, the agent does not try again.
     pub resized: BTreeMap<String, Limits>,
-    /// How the clock was set in the life of the pod. The engine and the status keep their times.
+    /// The clock steps during the pod's lifetime. The engine and the status keep their original
+    /// times.
     pub clock_steps: ClockSteps,
 }
 
 impl Memory {
-    /// What the clock calls a time that the engine has noted. A time that is still to come is from
-    /// before a step that this agent has not seen, and counts as long ago.
+    /// Converts a time recorded by the engine to the current clock. A time in the future predates a
+    /// step that this agent has not seen, and is treated as long ago.
     pub(crate) fn engine_time(&self, at: Timestamp, now: Timestamp) -> Timestamp {
         let at = self.clock_steps.corrected(at, now);
         if at > now { Timestamp::default() } else { at }
@@ -232,7 +233,7 @@ impl State {
         matches!(self, State::Running(_))
     }
 
-    /// The end of the container; `None` when it has not ended.
+    /// The container's exit; `None` if it has not exited.
     pub fn exit(&self) -> Option<&Exit> {
         match self {
             State::Exited(exit) => Some(exit),
@@ -254,7 +255,7 @@ impl PodState {
         self.newest(name).filter(|c| c.sandbox == sandbox.id && !self.restarts(c))
     }
 
-    /// Whether the container has to be made again with all containers of the pod.
+    /// Whether the container must be recreated with all containers of the pod.
     pub fn restarts(&self, container: &Container) -> bool {
         self.restarted.is_some_and(|at| container.created < at)
     }

@@ -1,4 +1,4 @@
-//! Static pods: pods that a node runs by itself, from files in a folder of its machine
+//! Static pods: pods that a node runs without a server, from manifests in a local directory
 //! (kubernetes.io/docs/tasks/configure-pod-container/static-pod).
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec, Volume};
@@ -18,12 +18,12 @@ const HASH: &str = "kubernetes.io/config.hash";
 /// node, so that nodes with the same file have different pods.
 pub fn of_file(file: Value, node: &NodeName) -> Result<Object, String> {
     if file["kind"] != "Pod" {
-        return Err("kind: only a Pod can run from a file of the node".to_owned());
+        return Err("kind: a static pod manifest must have kind Pod".to_owned());
     }
     let mut value = file;
     let name = value["metadata"]["name"].as_str().unwrap_or_default();
     if name.is_empty() {
-        return Err("metadata.name: give the pod a name".to_owned());
+        return Err("metadata.name: a name is required".to_owned());
     }
     let name = format!("{name}-{node}");
     let digest = Sha256::digest(format!("{value} {node}"));
@@ -42,7 +42,7 @@ pub fn of_file(file: Value, node: &NodeName) -> Result<Object, String> {
     if let Some((_, priority)) = SYSTEM_PRIORITY_CLASSES.iter().find(|(name, _)| *name == class) {
         spec["priority"] = (*priority).into();
     }
-    // No taint evicts the pod: only the node ends it.
+    // No taint evicts the pod: only the node stops it.
     let stays = json!({"operator": "Exists", "effect": "NoExecute"});
     match spec["tolerations"].as_array_mut() {
         Some(tolerations) => tolerations.push(stays),
@@ -52,7 +52,7 @@ pub fn of_file(file: Value, node: &NodeName) -> Result<Object, String> {
         .map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
     let pod: Option<&Pod> = admitted.object.view();
     if let Some(field) = pod.and_then(|pod| pod.spec.as_ref()).and_then(needs_cluster) {
-        return Err(format!("{field}: a pod from a file of the node cannot use other objects"));
+        return Err(format!("{field}: a static pod cannot reference other objects"));
     }
     let mut value = kinds::create(&admitted.object).value();
     value["metadata"]["uid"] = hash.into();

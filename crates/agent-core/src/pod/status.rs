@@ -10,7 +10,7 @@ use k8s_openapi::{
     },
     apimachinery::pkg::api::resource::Quantity,
 };
-use kinds::refused_at;
+use kinds::rejected_at;
 use model::Timestamp;
 
 use super::{
@@ -24,7 +24,7 @@ use super::{
 /// The status of one pod. The phase never moves back, and a condition keeps the time of its last
 /// change (kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle).
 pub fn status(want: &Assignment, seen: &PodState, now: Timestamp) -> PodStatus {
-    if let Some(refused) = seen.previous.as_ref().filter(|s| refused_at(s).is_some()) {
+    if let Some(refused) = seen.previous.as_ref().filter(|s| rejected_at(s).is_some()) {
         return refused.clone();
     }
     let init = statuses(want, &want.init, seen, now);
@@ -76,7 +76,7 @@ pub fn status(want: &Assignment, seen: &PodState, now: Timestamp) -> PodStatus {
     }
 }
 
-/// The reason and message of a pod that has to end although its containers would keep running.
+/// The reason and message of a pod that must terminate although its containers would keep running.
 fn ending<'a>(want: &'a Assignment, seen: &PodState, now: Timestamp) -> Option<(&'a str, &'a str)> {
     if want.wanted != Goal::Running {
         return None;
@@ -89,7 +89,7 @@ fn ending<'a>(want: &'a Assignment, seen: &PodState, now: Timestamp) -> Option<(
     eviction.or_else(|| is_late().then_some((deadline::EXCEEDED, deadline::EXCEEDED_TEXT)))
 }
 
-/// The condition that tells controllers that the pod did not fail by itself.
+/// The condition that tells controllers that the pod was disrupted and did not fail on its own.
 fn disruption(
     want: &Assignment,
     others: &[PodCondition],
@@ -282,7 +282,7 @@ fn never_seen(
     if (want.wanted != Goal::Running || want.eviction.is_some())
         && let Some(before) = before
     {
-        return gone_from(before);
+        return removed_status(before);
     }
     ContainerStatus {
         name: spec.name.clone(),
@@ -295,7 +295,7 @@ fn never_seen(
 }
 
 /// The status of a removed container. If it was running when last seen, its exit code is lost.
-fn gone_from(before: &ContainerStatus) -> ContainerStatus {
+fn removed_status(before: &ContainerStatus) -> ContainerStatus {
     let mut status = before.clone();
     status.ready = false;
     status.started = Some(false);
@@ -336,9 +336,9 @@ fn is_ready(want: &Assignment, spec: &ContainerSpec, c: &Container, seen: &PodSt
     let probed = !spec.probes.contains_key(&probe::Kind::Readiness)
         || seen.probe_result(&c.id, probe::Kind::Readiness) == Some(true);
     let connected = seen.current(&spec.name).is_some() && sandbox_runs(seen);
-    // The containers of a pod that is being deleted stay ready while they answer, as in Kubernetes:
-    // the pod's endpoints are "serving" and "terminating". So does a container that makes way for a
-    // changed one. Any other container that was asked to stop is not ready.
+    // The containers of a pod that is being deleted stay ready while they respond, as in
+    // Kubernetes: the pod's endpoints are "serving" and "terminating". So does a container that is
+    // being replaced by an updated one. Any other container that was asked to stop is not ready.
     let answers_on = want.wanted == Goal::Gone || spec.replaces(c);
     let stopping = !answers_on && seen.memory.stopping.contains_key(&c.id);
     is_started(spec, c, seen) && probed && connected && !stopping
@@ -411,7 +411,7 @@ fn wait_reason(
     }
     match container_next(want, spec, seen, now) {
         Next::Blocked { reason, message, .. } => Some((reason, message)),
-        // The container is about to be made again.
+        // The container is about to be recreated.
         Next::Step(_) if seen.newest(&spec.name).is_some() => {
             Some((CREATING.to_owned(), String::new()))
         }

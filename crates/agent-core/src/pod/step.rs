@@ -20,13 +20,14 @@ use super::{
 const KILL_AGAIN: Duration = Duration::from_secs(10);
 /// How long the status shows the error of a failed pull, before it shows the wait for the next.
 const PULL_ERROR_SHOWN: Duration = Duration::from_secs(2);
-/// Most containers of one name that are kept: the newest, and the previous for its state and logs.
+/// Maximum containers kept for one name: the newest, and the previous one for its state and logs.
 const CONTAINERS_KEPT: usize = 2;
 /// The reason of a waiting container that has no other reason.
 pub(crate) const CREATING: &str = "ContainerCreating";
 
 /// The end of the message when the agent stops a pod that may run on only one node at a time.
-const HELD: &str = ": no server has heard this node, and another one may be given the pod";
+const HELD: &str =
+    ": this node has lost contact with the servers, and the pod may be rescheduled to another node";
 
 /// One step for one pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,15 +88,15 @@ pub enum Step {
         id: String,
         /// The time that the container has to stop.
         grace: Duration,
-        /// Kubernetes' sentence for the `Killing` event.
+        /// Kubernetes' message for the `Killing` event.
         why: String,
     },
-    /// End a container or sandbox at once.
+    /// Kill a container or sandbox immediately.
     Kill {
         /// Docker's id.
         id: String,
     },
-    /// Remove a container that has ended.
+    /// Remove an exited container.
     RemoveContainer {
         /// Docker's id.
         id: String,
@@ -188,7 +189,7 @@ fn begin(want: &Assignment, seen: &PodState, now: Timestamp) -> Step {
     if let Some(step) = after_failure(seen, SANDBOX, now) {
         return step;
     }
-    // The agent searches for the images while it makes the sandbox.
+    // The agent looks up the images while it creates the sandbox.
     let is_unknown = |image: &&str| matches!(seen.images.get(*image), None | Some(Image::Unknown));
     match want.images().find(is_unknown) {
         Some(image) => Step::FindImage { image: image.to_owned() },
@@ -223,7 +224,7 @@ fn run(want: &Assignment, seen: &PodState, now: Timestamp) -> Step {
             step => return step,
         }
     }
-    // Ephemeral containers are for finding faults, so they start even while the pod initializes.
+    // Ephemeral containers are for debugging, so they start even while the pod initializes.
     for spec in want.ephemeral.iter().filter(|spec| target_runs(spec, seen)) {
         match container_next(want, spec, seen, now) {
             Next::Step(step) => return step,
@@ -312,7 +313,7 @@ pub fn resizing(want: &Assignment, seen: &PodState) -> bool {
 }
 
 /// The id of the oldest container of a name that has more than [`CONTAINERS_KEPT`]. The container
-/// whose end restarts the pod stays, so that it is known which others are older.
+/// whose exit restarts the pod is kept, because it determines which others are older.
 fn surplus(seen: &PodState) -> Option<String> {
     let is_cause =
         |c: &Container| c.state.exit().is_some_and(|exit| Some(exit.finished) == seen.restarted);
@@ -352,7 +353,7 @@ fn condemned(
 /// The next step of one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// No step: the container runs, or has ended for good.
+    /// No step: the container is running, or has exited and will not be restarted.
     Nothing,
     /// The next step.
     Step(Step),
@@ -469,7 +470,8 @@ struct ImageNeed<'a> {
     pull: PullPolicy,
 }
 
-/// The next step for an image before the container can be made; `None` when the image is there.
+/// The next step for an image before the container can be created; `None` when the image is
+/// present.
 fn image_next(
     needed: &ImageNeed<'_>,
     seen: &PodState,
@@ -512,8 +514,8 @@ fn image_next(
 
 // --- stopping ---
 
-/// The steps for a pod that has ended: its sidecars and its sandbox stop, which frees the address.
-/// The containers, for their logs, and the volumes stay while the disk has room.
+/// The steps for a terminated pod: its sidecars and its sandbox stop, which frees the address. The
+/// containers, for their logs, and the volumes are kept while the disk has free space.
 fn end(want: &Assignment, seen: &PodState, now: Timestamp) -> Step {
     if let Some(step) = stop_all(want, seen, now) {
         return step;

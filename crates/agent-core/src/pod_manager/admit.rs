@@ -11,12 +11,12 @@ use crate::{
     pod::{admission, admission::Refusal},
 };
 
-/// The message of a pod that makes way, as the kubelet has it.
+/// The kubelet's message for a preempted pod.
 const PREEMPTED: &str = "Preempted in order to admit critical pod";
 
 impl Pods {
-    /// Decides about each pod that is new on the node, the oldest first: the node runs the pod, or
-    /// refuses it for good. Pods that the node runs already are never refused.
+    /// Admits or permanently rejects each pod that is new on the node, the oldest first. Pods that
+    /// are already running are never rejected.
     pub(super) fn admit(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         if !self.listed || !self.desired {
             return;
@@ -24,7 +24,7 @@ impl Pods {
         let mut new = vec![];
         for (uid, pod) in self.pods.iter_mut().filter(|(_, pod)| !pod.is_checked) {
             let Some(object) = &pod.object else { continue };
-            pod.is_checked = pod.has_begun() || pod.has_ended() || object.is_terminating();
+            pod.is_checked = pod.has_started_here() || pod.has_ended() || object.is_terminating();
             if !pod.is_checked {
                 new.push((object.meta().creation_timestamp.clone(), uid.clone()));
             }
@@ -50,8 +50,7 @@ impl Pods {
         }
     }
 
-    /// The uids of the pods that make way for a new one, or the reason why the node does not run
-    /// it.
+    /// The uids of the pods to preempt for a new one, or the reason why the node rejects it.
     fn check_admission(&self, uid: &str) -> Result<Vec<String>, Refusal> {
         let is_other =
             |pod: &&Pod| pod.is_checked && !pod.gone && !pod.has_ended() && pod.eviction.is_none();

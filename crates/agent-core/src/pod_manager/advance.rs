@@ -3,7 +3,7 @@
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PodStatus};
-use kinds::refused_at;
+use kinds::rejected_at;
 use model::{
     Timestamp,
     session::{ObservedEvent, ObservedPod},
@@ -55,7 +55,7 @@ impl Pods {
         }
         pod.wake = None;
         let want = match &pod.eviction {
-            _ if pod.status.as_ref().and_then(refused_at).is_some() => {
+            _ if pod.status.as_ref().and_then(rejected_at).is_some() => {
                 Arc::new(Assignment::clone(&want).ended())
             }
             Some(eviction) => Arc::new(Assignment::clone(&want).evicted(eviction.clone())),
@@ -69,7 +69,7 @@ impl Pods {
             out.extend(due.into_iter().map(|need| Effect::Credential { want: want.clone(), need }));
         }
         if pod.found.unknown {
-            // The probes of the pod continue; everything else waits until the machine has answered.
+            // The pod's probes continue; everything else waits until the runtime has responded.
             self.probe(uid, &want, now, out);
             return;
         }
@@ -80,7 +80,7 @@ impl Pods {
         self.probe(uid, &want, now, out);
     }
 
-    /// Changes the assignment of a pod that may exist only once, if the node's lease has ended.
+    /// Changes the assignment of an at-most-once pod if the node's lease has expired.
     fn hold_back(&mut self, uid: &str, want: Arc<Assignment>, now: Timestamp) -> Arc<Assignment> {
         if !want.is_single {
             return want;
@@ -214,8 +214,8 @@ impl Pods {
         now: Timestamp,
         out: &mut Vec<Effect>,
     ) {
-        // After a step that only starts work in the background, the next step follows at once.
-        // There are never more such steps than containers and images.
+        // After a step that only starts background work, the next step follows immediately. There
+        // are never more such steps than containers and images.
         loop {
             let Some(pod) = self.pods.get(uid) else { return };
             if pod.busy {
@@ -232,7 +232,7 @@ impl Pods {
                     return;
                 }
                 Step::ReportGone => {
-                    self.report_gone(uid, now, out);
+                    self.report_removed(uid, now, out);
                     return;
                 }
                 Step::FindImage { image } => {
@@ -273,7 +273,7 @@ impl Pods {
         self.images.insert(image.to_owned(), Image::Busy { failures });
     }
 
-    fn report_gone(&mut self, uid: &str, now: Timestamp, out: &mut Vec<Effect>) {
+    fn report_removed(&mut self, uid: &str, now: Timestamp, out: &mut Vec<Effect>) {
         let Some(pod) = self.pods.get_mut(uid) else { return };
         pod.gone = true;
         let status = Box::new(pod.status.clone().unwrap_or_default());
@@ -329,8 +329,7 @@ impl Pods {
             }
             if step == Step::CreateSandbox && !want.sandbox.host_network {
                 let Some(free) = self.free_address() else {
-                    let text = "Failed to create pod sandbox: no address is free in the node's \
-                                pod range";
+                    let text = "Failed to create pod sandbox: no IP addresses available in the node's pod CIDR";
                     self.record_event(uid, true, "FailedCreatePodSandBox", text.into(), now, out);
                     self.wake_at(uid, Some(now + RETRY_MAX));
                     return;
@@ -398,8 +397,8 @@ impl Pods {
         matches!(next, Step::CreateContainer { .. }).then_some(next)
     }
 
-    /// Whether another pod has the address of this pod's sandbox. The engine may finish a sandbox
-    /// for an agent that has ended, after the next agent has listed the machine.
+    /// Whether another pod has the address of this pod's sandbox. The engine may finish creating a
+    /// sandbox for an agent that has exited, after the next agent has listed the pods.
     fn shares_address(&self, uid: &str) -> bool {
         let address = self.pods.get(uid).and_then(|pod| pod.found.claimed);
         let mut others = self.pods.iter().filter(|(other, _)| *other != uid);
@@ -492,7 +491,7 @@ fn last_lines(want: &Assignment, found: &MachinePod, name: &str) -> Option<Strin
     let from = text.ceil_char_boundary(text.len().saturating_sub(LAST_LINES_BYTES_MAX));
     let text = text[from..].trim();
     let code = exit.code;
-    (!text.is_empty()).then(|| format!("Container {name} ended with exit code {code}: {text}"))
+    (!text.is_empty()).then(|| format!("Container {name} exited with code {code}: {text}"))
 }
 
 fn has_crashed(status: &ContainerStatus) -> bool {

@@ -1,4 +1,4 @@
-//! Keeps every wait as long as it is when somebody sets the machine's clock.
+//! Preserves the length of every wait when the node's clock is stepped.
 
 use model::{ClockStep, Timestamp};
 

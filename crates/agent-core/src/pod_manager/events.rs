@@ -53,7 +53,7 @@ pub enum Event {
     /// A server has received the agent's heartbeat with this time of the agent's clock. An agent
     /// that knows such a time from before its start sends this event first.
     Heard(Timestamp),
-    /// Somebody has set the clock of the machine. Comes before the first event with the new time.
+    /// The node's clock was stepped. Precedes the first event with the new time.
     ClockSet(ClockStep),
     /// The connection to the container engine was lost.
     Disconnected,
@@ -92,7 +92,7 @@ pub enum Event {
         /// The outcome of the signal.
         result: Result<(), Error>,
     },
-    /// A probe was answered.
+    /// A probe finished.
     Probed {
         /// The pod.
         uid: String,
@@ -103,7 +103,7 @@ pub enum Event {
         /// The outcome of the probe.
         outcome: Outcome,
     },
-    /// The server has answered a request for a token.
+    /// The server has responded to a token request.
     Credential {
         /// The pod.
         uid: String,
@@ -148,7 +148,7 @@ pub enum Effect {
         step: Option<Step>,
         /// The address for a new sandbox.
         ip: Option<Ipv4Addr>,
-        /// The container to make.
+        /// The container to create.
         make: Option<Make>,
         /// The hook to run when the container was started.
         post_start: Option<Action>,
@@ -174,7 +174,7 @@ pub enum Effect {
         hook: Option<Action>,
         /// How long the hook may take.
         grace: Duration,
-        /// The signal that the pod asks for.
+        /// The signal that the pod specifies.
         signal: Option<String>,
         /// The pod's address.
         pod_ip: Option<IpAddr>,
@@ -194,11 +194,11 @@ pub enum Effect {
         /// The pod's address.
         pod_ip: Option<IpAddr>,
     },
-    /// Ask a server for a token of the pod's account.
+    /// Request a token for the pod's service account from a server.
     Credential {
         /// The pod.
         want: Arc<Assignment>,
-        /// The token to ask for.
+        /// The token to request.
         need: CredentialNeed,
     },
     /// Report the state of a pod to the server.
@@ -219,7 +219,7 @@ impl Effect {
     }
 }
 
-/// Whether the limit [`super::STARTS_MAX`] for simultaneous steps holds for a step.
+/// Whether the concurrency limit [`super::STARTS_MAX`] applies to a step.
 pub(super) fn is_start(step: &Step) -> bool {
     matches!(
         step,

@@ -33,7 +33,7 @@ pub struct Location {
     pub ip: Option<IpAddr>,
 }
 
-/// The reason why the part was not found, in the kubelet's words.
+/// The reason why the part was not found, with the kubelet's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Missing {
     /// The node has no such pod.
@@ -45,8 +45,8 @@ pub enum Missing {
 }
 
 impl Pods {
-    /// Finds a part of a pod. When two pods have the same name, the one in the desired state
-    /// counts.
+    /// Finds a part of a pod. When two pods have the same name, the one in the desired state takes
+    /// precedence.
     pub fn find(
         &self,
         namespace: &str,
@@ -98,7 +98,7 @@ fn log(pod: &Pod, container: Option<&str>, previous: bool) -> Result<String, Str
     chosen.map(|c| c.id.clone()).ok_or_else(|| no_log(pod, &name, previous))
 }
 
-/// The instance of a container whose end the status shows as the last one. While the container
+/// The instance of a container that the status reports as last terminated. While the container
 /// waits for its restart, this is the newest instance.
 fn before<'a>(pod: &Pod, name: &str, list: &'a [Container]) -> Option<&'a Container> {
     let terminated = status(pod, name).and_then(|s| s.last_state.as_ref()?.terminated.as_ref());

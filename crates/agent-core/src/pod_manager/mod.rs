@@ -1,10 +1,10 @@
-//! The half of the pods' driver that decides: events come in, effects go out.
+//! The pure half of the pod driver: it takes events and returns effects.
 //!
 //! [`Pods::apply`] takes an event, changes the state and returns the effects. It never waits, so
-//! that a test or a simulation can use it with a simulated machine. `agent::pod_workers` is the
-//! loop that calls it. Each pod takes one step at a time, and many pods take steps at the same
-//! time. No pod is changed before the machine was listed, and no pod without an object before the
-//! complete list of desired pods has arrived.
+//! that a test or a simulation can use it with a simulated runtime. `agent::pod_workers` is the
+//! loop that calls it. Each pod takes one step at a time, and many pods take steps concurrently. No
+//! pod is changed before the runtime's pods have been listed, and no pod without an object before
+//! the complete list of desired pods has arrived.
 
 mod admit;
 mod advance;
@@ -46,10 +46,10 @@ use crate::{
     },
 };
 
-/// Most sandboxes and containers that are created or started at the same time. Measured on two
-/// cores: the same throughput as with 50, and the slowest pod starts four times sooner.
+/// Maximum number of sandboxes and containers that are created or started concurrently. Measured on
+/// two cores: the same throughput as with 50, and the slowest pod starts four times sooner.
 pub const STARTS_MAX: usize = 6;
-/// The time between two lists of the whole machine if no event asks for one: events may be lost.
+/// The interval between full relists when no event triggers one, because events may be lost.
 pub const RELIST: Duration = Duration::from_secs(60);
 /// The first wait after a failed step; it doubles to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(1);
@@ -60,12 +60,12 @@ const RECONNECT: Duration = Duration::from_secs(1);
 /// The time that a container has to react to its signal if its hook has used the whole grace period
 /// (as in the kubelet).
 const GRACE_AFTER_HOOK: Duration = Duration::from_secs(2);
-/// Most bytes of a probe's answer in an event.
+/// Maximum bytes of probe output in an event.
 const EVENT_BYTES_MAX: usize = 1024;
-/// Most of a failed container's last log lines in an event: enough for an error and its place, and
-/// few enough for the log of the servers.
+/// Maximum number of a failed container's last log lines in an event: enough for an error and its
+/// location, and few enough for the Raft log.
 const LAST_LINES_MAX: usize = 8;
-/// Most bytes of these log lines in an event.
+/// Maximum bytes of these log lines in an event.
 const LAST_LINES_BYTES_MAX: usize = 800;
 
 /// Whether the node needs objects of this kind to run pods.
@@ -88,9 +88,9 @@ pub struct Pods {
     objects: Objects,
     /// Whether the complete list of desired pods has arrived: all other pods are then removed.
     desired: bool,
-    /// Whether the machine was listed and has answered since then.
+    /// Whether the pods were listed and the runtime has been responding since.
     connected: bool,
-    /// Whether the machine was listed once: a pod that was not in the list does not exist.
+    /// Whether the pods were listed at least once: a pod that was not in the list does not exist.
     listed: bool,
     pods: BTreeMap<String, Pod>,
     images: BTreeMap<String, Image>,
@@ -99,8 +99,8 @@ pub struct Pods {
     starts: usize,
     /// The address of the newest sandbox.
     cursor: Option<Ipv4Addr>,
-    /// The number of the last request to the machine, so that an old answer cannot replace a newer
-    /// one.
+    /// The sequence number of the last request to the runtime, so that an old response cannot
+    /// replace a newer one.
     sequence: u64,
     relist_at: Option<Timestamp>,
     disk_is_full: bool,
@@ -136,7 +136,7 @@ impl Pods {
         pods.chain(self.relist_at.filter(|_| self.connected)).min()
     }
 
-    /// Whether the machine answers.
+    /// Whether the runtime is responding.
     pub fn connected(&self) -> bool {
         self.connected
     }
@@ -245,7 +245,7 @@ impl Pods {
                 // The status continues from the last one that the server has, from this agent or
                 // the one before.
                 pod.status = object.view::<CorePod>().and_then(|p| p.status.clone());
-                pod.recall_probes();
+                pod.restore_probes();
             }
         }
         for (uid, pod) in self.pods.iter_mut().filter(|(_, pod)| has_news || pod.want.is_none()) {
@@ -312,7 +312,7 @@ impl Pods {
             }
             pod.see(uid, found, &self.objects, &self.settings);
         }
-        // When that reading failed, the pod would stand still until the next list.
+        // If that read failed, the pod would stall until the next list.
         unread.iter().for_each(|uid| self.on_changed(uid, &mut out));
         // Forgets images that no pod uses, since they may have been removed meanwhile. A failed
         // pull that a pod waits for keeps its back-off.
@@ -322,8 +322,8 @@ impl Pods {
             Image::Busy { .. } => true,
             _ => used.contains(name.as_str()),
         });
-        // An image that was absent may exist by now. The old answer stays until the new one comes:
-        // otherwise every status would change for a moment, each time the machine is listed.
+        // An image that was absent may exist by now. The old result is kept until the new one
+        // arrives: otherwise every status would briefly change on each relist.
         let absent = self.images.iter().filter(|(_, image)| matches!(image, Image::Absent));
         out.extend(absent.map(|(name, _)| Effect::find_image(name.clone())));
         self.listed = true;
@@ -333,7 +333,7 @@ impl Pods {
         out
     }
 
-    /// The daemon does not answer: all pods keep the state in which they were last seen.
+    /// The daemon is not responding: all pods keep the state in which they were last seen.
     fn lose(&mut self, out: &mut Vec<Effect>) {
         if self.connected {
             self.connected = false;
@@ -385,8 +385,8 @@ impl Pods {
         if let Some(step) = step {
             self.settle(uid, step, result, now, &mut out);
         }
-        // Each step changes the pod, so the machine reports a change during it. The next step comes
-        // first, as the pod is read after that, too; without a next step it is read now.
+        // Each step changes the pod, so the runtime reports a change during it. The next step runs
+        // first, since the pod is also read after that; without a next step it is read now.
         let again = self.pods.get_mut(uid).is_some_and(|p| std::mem::take(&mut p.again));
         self.advance(uid, now, &mut out);
         if again {
@@ -479,7 +479,7 @@ impl Pods {
         if let Step::CreateContainer { name, .. } = step
             && let Some(spec) = pod.want.as_ref().and_then(|w| w.container(name))
         {
-            // The step may have failed because the image is gone.
+            // The step may have failed because the image was deleted.
             self.images.remove(&spec.image);
             spec.volume_images.iter().for_each(|shown| drop(self.images.remove(&shown.image)));
         }

@@ -35,7 +35,7 @@ pub(super) struct Pod {
     pub(super) status: Option<PodStatus>,
     pub(super) reported: Option<PodStatus>,
     pub(super) start_time: Timestamp,
-    /// Whether a step or a look at the machine is under way.
+    /// Whether a step or an inspection is in progress.
     pub(super) busy: bool,
     /// Whether the pod changed meanwhile, so that it has to be read again.
     pub(super) again: bool,
@@ -44,14 +44,14 @@ pub(super) struct Pod {
     pub(super) gone: bool,
     /// The address of a sandbox that is being created.
     pub(super) claim: Option<Ipv4Addr>,
-    /// Whether the node has decided to run the pod or to refuse it.
+    /// Whether the node has admitted or rejected the pod.
     pub(super) is_checked: bool,
     /// The number of failed steps in a row, and the time of the next attempt.
     pub(super) retry: Option<(u32, Timestamp)>,
-    /// The last message about volumes that cannot be made.
+    /// The last message about volumes that cannot be created.
     pub(super) unmounted: Option<String>,
     pub(super) touched: u64,
-    /// The eviction of the pod, if it has to leave the node.
+    /// The eviction of the pod, if it is being evicted.
     pub(super) eviction: Option<Eviction>,
     /// The number of events that the pod may still have.
     pub(super) budget: Budget,
@@ -124,7 +124,7 @@ impl Pod {
     }
 
     /// Whether the pod has parts on the machine, or a status from this node.
-    pub(super) fn has_begun(&self) -> bool {
+    pub(super) fn has_started_here(&self) -> bool {
         let started = self.status.as_ref().is_some_and(|status| status.start_time.is_some());
         started || self.found.sandbox.is_some() || !self.found.containers.is_empty()
     }
@@ -215,7 +215,7 @@ impl Pod {
 
     /// Takes the results of probes from the status. The status and the list of the machine come in
     /// either order.
-    pub(super) fn recall_probes(&mut self) {
+    pub(super) fn restore_probes(&mut self) {
         for container in self.found.containers.values().flatten().filter(|c| c.state.is_running()) {
             seed(&mut self.memory, self.status.as_ref(), &container.id);
         }
@@ -246,15 +246,15 @@ impl Pod {
         self.memory.resized.retain(|id, _| ids.contains(&id.as_str()));
         let newest = |name: &String| self.found.containers.get(name)?.last().map(|c| c.attempt);
         self.memory.pulled.retain(|(name, attempt)| newest(name) <= Some(*attempt));
-        self.recall_probes();
+        self.restore_probes();
         if self.object.is_some() && self.want_ips != self.containers_ips() {
             self.refresh(uid, objects, settings);
         }
     }
 }
 
-/// Keeps a container ready that an earlier agent, or an earlier look at the machine, knew as ready,
-/// until a probe fails: a restart of the agent removes no endpoint.
+/// Keeps a container ready until a probe fails, if an earlier agent or an earlier inspection found
+/// it ready, so that restarting the agent removes no endpoint.
 fn seed(memory: &mut Memory, status: Option<&PodStatus>, id: &str) {
     let known = format!("docker://{id}");
     let lists = status

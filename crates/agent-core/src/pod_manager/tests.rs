@@ -24,7 +24,7 @@ const EFFECTS_MAX: usize = 5_000;
 struct Machine {
     pods: BTreeMap<String, MachinePod>,
     made: u32,
-    /// Docker does not answer.
+    /// Docker is not responding.
     hangs: bool,
     /// All changes that the driver made, in order.
     deeds: Vec<String>,
@@ -262,7 +262,7 @@ impl Node {
         let hangs = self.machine.hangs;
         let list = if hangs { Err(away()) } else { Ok(self.machine.pods.clone()) };
         Some(match effect {
-            // The driver connects again later to a Docker that is away; the test chooses the time.
+            // The driver reconnects later to an unavailable Docker; the test chooses the time.
             Effect::Connect { .. } if hangs => return None,
             Effect::Connect { sequence, .. } | Effect::List { sequence } => {
                 Event::Listed { sequence, result: list }
@@ -424,7 +424,7 @@ fn pod_status_is_kept_while_docker_hangs() {
     let deeds = node.machine.deeds.len();
     node.machine.hangs = true;
     node.apply(Event::Disconnected);
-    // A container dies while Docker is away, and a new pod is desired.
+    // A container dies while Docker is unavailable, and a new pod is desired.
     let now = node.now;
     node.machine.end("web-d-0", 9, now);
     node.desire(&[pod("web", "u1"), pod("new", "u2")]).wait(300);
@@ -537,7 +537,7 @@ fn pod_rejected_by_node_admission_fails_without_affecting_others() {
     node.reborn();
     node.rest();
     refused(&node);
-    // The port is free again: this helps the next pod, but not the refused one.
+    // The port is free again: this helps the next pod, but not the rejected one.
     node.desire(slice::from_ref(&late)).rest();
     node.desire(&[late, on_port("next", "u3")]).rest();
     assert_eq!((node.phase("late"), node.phase("next")), ("Failed", "Running"));
@@ -717,7 +717,7 @@ fn fencing_overrides_the_termination_grace_period() {
     }
 }
 
-/// After a start of the machine, the agent starts such a pod only when it has heard from a server.
+/// After boot, the agent starts such a pod only once it has had contact with a server.
 #[test]
 fn at_most_once_pods_wait_for_server_contact_after_boot() {
     let mut node = Node::new();

@@ -1,22 +1,22 @@
-//! The trash of a node: which folders of claims go into it, come out of it, and are erased.
+//! The trash of a node: which PVC directories are moved into it, restored from it, and erased.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use model::{
-    CommitRange, Key, Object, Objects, TRASH_SECONDS, Timestamp, TrashedFolder, VOLUME_DELETED_BY,
-    VOLUME_EPHEMERAL, VolumeFolder,
+    CommitRange, Key, Object, Objects, TRASH_SECONDS, Timestamp, TrashedDir, VOLUME_DELETED_BY,
+    VOLUME_EPHEMERAL, VolumeDir,
 };
-use scheduler::{claim_data::folder_id, volumes::claims};
+use scheduler::{claim_data::directory_id, volumes::claims};
 
-/// Most folders of the trash in the status of a node, which is written to the log whole: at about
-/// 200 bytes each. Older ones stay on the disk until they expire.
+/// Maximum number of trashed directories in a node's status, which is written to the Raft log in
+/// full, at about 200 bytes each. Older ones stay on disk until they expire.
 const REPORTED_MAX: usize = 500;
 
-/// The finalizer that a volume has as long as a claim has the volume.
+/// The finalizer that a volume has while it is bound to a PVC.
 const CLAIMED: &str = "kubernetes.io/pv-protection";
 
-/// How long folders stay in the trash.
+/// How long directories stay in the trash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention(pub Duration);
 
@@ -26,23 +26,24 @@ impl Default for Retention {
     }
 }
 
-/// A folder whose volume was deleted.
+/// A directory whose volume was deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Removal {
-    /// The folder.
-    pub folder: VolumeFolder,
-    /// The commits that deleted the claim.
+    /// The directory.
+    pub folder: VolumeDir,
+    /// The commits that deleted the PVC.
     pub deleted_by: Option<CommitRange>,
-    /// Whether the data belonged to one pod, and are erased at once.
+    /// Whether the data belonged to a single pod and is erased immediately.
     pub is_ephemeral: bool,
 }
 
-/// The folders among `held` whose data are to be deleted: the volume is being deleted, no claim has
-/// it, and its policy is `Delete`. A volume that is deleted while a claim has it keeps its data.
-pub fn to_remove(objects: &Objects, held: &[VolumeFolder]) -> Vec<Removal> {
+/// The directories among `held` whose data must be deleted: the volume is being deleted, no PVC is
+/// bound to it, and its policy is `Delete`. A volume that is deleted while bound keeps its data.
+pub fn to_remove(objects: &Objects, held: &[VolumeDir]) -> Vec<Removal> {
     let removal = |(object, volume): (&Object, &PersistentVolume)| {
         let policy = volume.spec.as_ref()?.persistent_volume_reclaim_policy.as_deref();
-        let id = folder_id(volume).filter(|_| is_released(object) && policy == Some("Delete"))?;
+        let id =
+            directory_id(volume).filter(|_| is_released(object) && policy == Some("Delete"))?;
         Some(Removal {
             folder: held.iter().find(|folder| folder.id == id)?.clone(),
             deleted_by: object.annotation(VOLUME_DELETED_BY).and_then(CommitRange::parse),
@@ -52,39 +53,35 @@ pub fn to_remove(objects: &Objects, held: &[VolumeFolder]) -> Vec<Removal> {
     objects.list::<PersistentVolume>().filter_map(removal).collect()
 }
 
-/// Whether a volume is being deleted and no claim has it.
+/// Whether a volume is being deleted and no PVC is bound to it.
 fn is_released(volume: &Object) -> bool {
     volume.is_terminating() && !volume.meta().finalizers.iter().flatten().any(|one| one == CLAIMED)
 }
 
-/// The folders in the trash for which a volume exists again.
-pub fn to_undelete(objects: &Objects, trash: &[TrashedFolder]) -> Vec<VolumeFolder> {
+/// The directories in the trash for which a volume exists again.
+pub fn to_undelete(objects: &Objects, trash: &[TrashedDir]) -> Vec<VolumeDir> {
     let volumes = objects.list::<PersistentVolume>().filter(|(object, _)| !is_released(object));
-    let ids: BTreeSet<&str> = volumes.filter_map(|(_, volume)| folder_id(volume)).collect();
+    let ids: BTreeSet<&str> = volumes.filter_map(|(_, volume)| directory_id(volume)).collect();
     let folders = trash.iter().map(|trashed| &trashed.folder);
     folders.filter(|folder| ids.contains(folder.id.as_str())).cloned().collect()
 }
 
-/// The next folder to erase: the oldest, once it has expired or when the disk is nearly full.
-pub fn to_erase(
-    trash: &[TrashedFolder],
-    lacks_space: bool,
-    now: Timestamp,
-) -> Option<&VolumeFolder> {
+/// The next directory to erase: the oldest, once it has expired or when the disk is nearly full.
+pub fn to_erase(trash: &[TrashedDir], lacks_space: bool, now: Timestamp) -> Option<&VolumeDir> {
     let oldest = trash.iter().min()?;
     (lacks_space || oldest.expires_at <= now).then_some(&oldest.folder)
 }
 
-/// The names for `status.volumesInUse`: all folders, and the newest of the trash.
-pub fn report(held: &[VolumeFolder], trash: &[TrashedFolder]) -> Vec<String> {
-    let mut trash: Vec<&TrashedFolder> = trash.iter().collect();
+/// The names for `status.volumesInUse`: all directories, and the newest ones in the trash.
+pub fn report(held: &[VolumeDir], trash: &[TrashedDir]) -> Vec<String> {
+    let mut trash: Vec<&TrashedDir> = trash.iter().collect();
     trash.sort();
     let newest = trash.into_iter().rev().take(REPORTED_MAX).map(ToString::to_string);
     held.iter().map(ToString::to_string).chain(newest).collect()
 }
 
-/// Whether a pod that has not ended mounts the claim of a folder.
-pub fn is_user(pod: &Pod, folder: &VolumeFolder) -> bool {
+/// Whether a non-terminated pod mounts the PVC of a directory.
+pub fn is_user(pod: &Pod, folder: &VolumeDir) -> bool {
     let meta = &pod.metadata;
     let (namespace, name) = (meta.namespace.as_deref(), meta.name.as_deref());
     let key = Key::of::<Pod>(namespace.unwrap_or_default(), name.unwrap_or_default());
@@ -100,13 +97,13 @@ mod tests {
 
     use super::*;
 
-    fn folder(id: &str) -> VolumeFolder {
-        VolumeFolder { namespace: "shop".into(), claim: "data".into(), id: id.into() }
+    fn folder(id: &str) -> VolumeDir {
+        VolumeDir { namespace: "shop".into(), claim: "data".into(), id: id.into() }
     }
 
-    fn trashed(id: &str, at: i64) -> TrashedFolder {
+    fn trashed(id: &str, at: i64) -> TrashedDir {
         let (deleted_at, expires_at) = (Timestamp(at), Timestamp(at + 100));
-        TrashedFolder { deleted_at, expires_at, folder: folder(id), deleted_by: None }
+        TrashedDir { deleted_at, expires_at, folder: folder(id), deleted_by: None }
     }
 
     fn volume(is_deleted: bool, finalizers: Value, policy: &str) -> Objects {
@@ -124,7 +121,7 @@ mod tests {
         Objects::from_iter([Object::from_value(&volume).unwrap()])
     }
 
-    /// `kubectl delete pv` must not delete the data of a claim that pods use.
+    /// `kubectl delete pv` must not delete the data of a PVC that pods use.
     #[test]
     fn volume_data_is_deleted_only_when_unclaimed_and_not_retained() {
         let is_removed = |objects: Objects| !to_remove(&objects, &[folder("u1")]).is_empty();
@@ -135,7 +132,7 @@ mod tests {
         assert!(!is_removed(volume(false, free(), "Delete")));
     }
 
-    /// Must not happen: the volume that is being deleted takes its folder out of the trash again.
+    /// Must not happen: a volume that is being deleted restores its directory from the trash.
     #[test]
     fn directory_is_restored_from_trash_only_for_a_non_terminating_volume() {
         let trash = [trashed("u1", 0), trashed("u2", 0)];

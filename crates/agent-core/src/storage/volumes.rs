@@ -6,16 +6,19 @@ use k8s_openapi::api::core::v1::{
     ConfigMap, Container, DownwardAPIVolumeFile, KeyToPath, NFSVolumeSource, PersistentVolume,
     PodCertificateProjection, PodSpec, Secret, ServiceAccountTokenProjection, Volume,
 };
-use model::{Key, LOCAL_DRIVER, Objects, Quantity, VOLUME_NODE, VolumeFolder};
+use model::{Key, LOCAL_DRIVER, Objects, Quantity, VOLUME_NODE, VolumeDir};
 use sha2::{Digest, Sha256};
 
 use crate::pod::{
-    credentials::CredentialNeed, env::Scope, pull_policy::PullPolicy, size_budget::SizeBudget,
+    credentials::CredentialNeed,
+    env::{self, LookupError, Scope},
+    pull_policy::PullPolicy,
+    size_budget::SizeBudget,
     trust_bundle,
 };
 
-/// Most bytes of all files of one volume. An object has at most 1.5 MiB, and a projected volume can
-/// have several objects.
+/// Maximum total size of one volume's files in bytes. An object has at most 1.5 MiB, and a
+/// projected volume can have several objects.
 pub const VOLUME_BYTES_MAX: usize = 16 << 20;
 
 /// One volume of a pod.
@@ -23,12 +26,12 @@ pub const VOLUME_BYTES_MAX: usize = 16 << 20;
 pub struct VolumeSpec {
     /// The volume's name in the pod.
     pub name: String,
-    /// The source of the content, or the reason why the volume cannot be created yet, in
-    /// Kubernetes' words. The reason is empty when the volume has no fault and only needs a moment.
+    /// The source of the content, or Kubernetes' message for why the volume cannot be created yet.
+    /// The message is empty when the volume is only pending.
     pub source: Result<Source, String>,
     /// The group that may read the volume, and write it if the pod owns the volume (`fsGroup`).
     pub group: Option<u32>,
-    /// Whether the volume is read-only, even if a container's mount says otherwise.
+    /// Whether the volume is read-only, even if a container's mount specifies otherwise.
     pub read_only: bool,
 }
 
@@ -41,27 +44,28 @@ pub enum Source {
     Empty {
         /// Whether the directory is in memory rather than on disk (`medium: Memory`).
         memory: bool,
-        /// Most bytes in the directory.
+        /// The size limit of the directory in bytes.
         size_max: Option<u64>,
     },
-    /// A folder of the node that outlives its pods: the volume of a claim.
-    Folder {
-        /// The folder.
-        folder: VolumeFolder,
-        /// Whether the group is set only when the folder has another one (`fsGroupChangePolicy`).
+    /// A directory on the node that outlives its pods: the volume of a PVC.
+    SourceDirectory {
+        /// The directory.
+        folder: VolumeDir,
+        /// Whether the group is set only when the directory has a different one
+        /// (`fsGroupChangePolicy`).
         keeps_group: bool,
-        /// The size of the claim. It is not a part of the volume's hash: the folder of a running
-        /// pod grows in place ([`sizes`]).
+        /// The size of the PVC. It is not part of the volume's hash: the directory of a running pod
+        /// grows in place ([`sizes`]).
         size_bytes: u64,
-        /// Whether the folder was created before: when it is missing, its data are missing, and an
-        /// empty folder must not take its place.
+        /// Whether the directory was created before: if it is missing, so is its data, and an empty
+        /// directory must not take its place.
         must_exist: bool,
     },
-    /// A folder that a file server shares.
+    /// A directory exported by a file server.
     Nfs {
         /// The server.
         server: String,
-        /// The path of the folder on the server.
+        /// The path of the directory on the server.
         path: String,
         /// Additional options of the mount.
         options: Vec<String>,
@@ -124,8 +128,8 @@ pub enum HostKind {
 }
 
 impl VolumeSpec {
-    /// The hash of the desired content: a volume on disk is right when it was written with the same
-    /// hash. Empty when the volume cannot be made yet.
+    /// The hash of the desired content: a volume on disk is up to date if it was written with the
+    /// same hash. Empty when the volume cannot be created yet.
     pub fn hash(&self) -> String {
         let mut sha = Sha256::new();
         match &self.source {
@@ -134,7 +138,9 @@ impl VolumeSpec {
                 let group = self.group.map(|g| format!("-{g}")).unwrap_or_default();
                 return format!("empty-{memory}{group}");
             }
-            Ok(Source::Folder { folder, .. }) => sha.update(format!("{folder} {:?}", self.group)),
+            Ok(Source::SourceDirectory { folder, .. }) => {
+                sha.update(format!("{folder} {:?}", self.group))
+            }
             Ok(Source::Nfs { server, path, options }) => {
                 sha.update(format!("{server}:{path} {options:?}"));
             }
@@ -215,7 +221,7 @@ fn certificate(
     scope: Scope<'_>,
 ) -> Result<FileMap, String> {
     let bundle = scope.credential(&CredentialNeed::certificate(source))?;
-    let (key, chain) = bundle.split_at(bundle.find(CERTIFICATE_BEGINS).unwrap_or(bundle.len()));
+    let (key, chain) = bundle.split_at(bundle.find(CERTIFICATE_HEADER).unwrap_or(bundle.len()));
     let parts = [
         (&source.credential_bundle_path, bundle),
         (&source.key_path, key),
@@ -226,7 +232,7 @@ fn certificate(
 }
 
 /// The first line of a certificate.
-const CERTIFICATE_BEGINS: &str = "-----BEGIN CERTIFICATE-----";
+const CERTIFICATE_HEADER: &str = "-----BEGIN CERTIFICATE-----";
 
 /// The file of a credential. When the user or group of the containers is known, no other user may
 /// read the file, as in the kubelet.
@@ -245,7 +251,7 @@ fn check_size(source: Source) -> Result<Source, String> {
     if bytes <= VOLUME_BYTES_MAX {
         return Ok(source);
     }
-    Err(format!("its files hold {bytes} bytes, at most {VOLUME_BYTES_MAX} are allowed"))
+    Err(format!("its files total {bytes} bytes, exceeding the limit of {VOLUME_BYTES_MAX}"))
 }
 
 fn source(
@@ -290,7 +296,7 @@ fn source(
     }
     if let Some(s) = &volume.image {
         let reference = s.reference.clone().filter(|reference| !reference.is_empty());
-        let reference = reference.ok_or("image.reference names no image")?;
+        let reference = reference.ok_or("image.reference is required")?;
         let pull = PullPolicy::of(s.pull_policy.as_deref());
         return Ok(Source::Image { reference, pull });
     }
@@ -332,16 +338,16 @@ fn source(
                 let file = File { bytes, mode: bits(mode), user: None };
                 all.files.insert(inside(&p.path)?, file);
             } else {
-                return Err("this kind of projection is not supported".to_owned());
+                return Err("this projected volume source is not supported".to_owned());
             }
         }
         return Ok(Source::Files(all));
     }
-    Err("this kind of volume is not supported".to_owned())
+    Err("this volume type is not supported".to_owned())
 }
 
-/// The sizes of the folders among `held`, by their ids, as their volumes say them now.
-pub fn sizes(objects: &Objects, held: &[VolumeFolder]) -> BTreeMap<String, u64> {
+/// The sizes of the directories among `held`, by id, as their volumes currently specify them.
+pub fn sizes(objects: &Objects, held: &[VolumeDir]) -> BTreeMap<String, u64> {
     let volumes = objects.of_kind::<PersistentVolume>(None).filter(|o| !o.is_terminating());
     let sizes = volumes.filter_map(|object| {
         let volume = object.view::<PersistentVolume>()?;
@@ -359,7 +365,7 @@ fn size_bytes(volume: &PersistentVolume) -> u64 {
     u64::try_from(bytes).unwrap_or_default()
 }
 
-/// The source of the content of a claim's volume.
+/// The source of the content of a PVC's volume.
 fn of_claim(claim: &Key, volume: &PersistentVolume, pod: &PodSpec) -> Result<Source, String> {
     let spec = volume.spec.clone().unwrap_or_default();
     if spec.volume_mode.as_deref() == Some("Block") {
@@ -370,11 +376,11 @@ fn of_claim(claim: &Key, volume: &PersistentVolume, pod: &PodSpec) -> Result<Sou
         let policy =
             pod.security_context.as_ref().and_then(|s| s.fs_group_change_policy.as_deref());
         let (namespace, name) = (claim.namespace.to_string(), claim.name.to_string());
-        let folder = VolumeFolder { namespace, claim: name, id: csi.volume_handle };
+        let folder = VolumeDir { namespace, claim: name, id: csi.volume_handle };
         let (keeps_group, size_bytes) = (policy == Some("OnRootMismatch"), size_bytes(volume));
         let annotations = volume.metadata.annotations.as_ref();
         let must_exist = annotations.is_some_and(|all| all.contains_key(VOLUME_NODE));
-        return Ok(Source::Folder { folder, keeps_group, size_bytes, must_exist });
+        return Ok(Source::SourceDirectory { folder, keeps_group, size_bytes, must_exist });
     }
     if let Some(local) = spec.local {
         return host_path(&local.path, "Directory");
@@ -385,7 +391,7 @@ fn of_claim(claim: &Key, volume: &PersistentVolume, pod: &PodSpec) -> Result<Sou
     if let Some(source) = spec.nfs {
         return nfs(&source, spec.mount_options.as_deref().unwrap_or_default());
     }
-    Err("this kind of PersistentVolume is not supported".to_owned())
+    Err("this PersistentVolume type is not supported".to_owned())
 }
 
 fn nfs(source: &NFSVolumeSource, options: &[String]) -> Result<Source, String> {
@@ -404,32 +410,26 @@ fn charge(files: FileMap, budget: &mut SizeBudget) -> Result<FileMap, String> {
 }
 
 fn of_config_map(
-    map: Result<&ConfigMap, String>,
+    map: Result<&ConfigMap, LookupError>,
     items: Option<&[KeyToPath]>,
     optional: Option<bool>,
     mode: i32,
     budget: &mut SizeBudget,
 ) -> Result<FileMap, String> {
-    let entries = match map {
-        Ok(map) => Entries { text: map.data.as_ref(), binary: map.binary_data.as_ref() },
-        Err(_) if optional == Some(true) => return Ok(FileMap::new()),
-        Err(message) => return Err(message),
-    };
+    let Some(map) = env::optional(map, optional)? else { return Ok(FileMap::new()) };
+    let entries = Entries { text: map.data.as_ref(), binary: map.binary_data.as_ref() };
     project(entries, items, optional, mode, budget)
 }
 
 fn of_secret(
-    secret: Result<&Secret, String>,
+    secret: Result<&Secret, LookupError>,
     items: Option<&[KeyToPath]>,
     optional: Option<bool>,
     mode: i32,
     budget: &mut SizeBudget,
 ) -> Result<FileMap, String> {
-    let entries = match secret {
-        Ok(secret) => Entries { text: None, binary: secret.data.as_ref() },
-        Err(_) if optional == Some(true) => return Ok(FileMap::new()),
-        Err(message) => return Err(message),
-    };
+    let Some(secret) = env::optional(secret, optional)? else { return Ok(FileMap::new()) };
+    let entries = Entries { text: None, binary: secret.data.as_ref() };
     project(entries, items, optional, mode, budget)
 }
 
@@ -495,7 +495,9 @@ fn downward(
         let text = match (&item.field_ref, &item.resource_field_ref) {
             (Some(selector), _) => scope.field(selector)?,
             (None, Some(selector)) => scope.resource(selector, own)?,
-            (None, None) => return Err(format!("{} refers to nothing", item.path)),
+            (None, None) => {
+                return Err(format!("{} has neither fieldRef nor resourceFieldRef", item.path));
+            }
         };
         let mode = bits(item.mode.unwrap_or(mode));
         let bytes = text.into_bytes();
@@ -521,7 +523,7 @@ pub fn inside(path: &str) -> Result<String, String> {
 
 fn host_path(path: &str, kind: &str) -> Result<Source, String> {
     if !path.starts_with('/') || path.split('/').any(|p| p == "..") || path.contains('\0') {
-        return Err(format!("hostPath {path:?} must be absolute and without \"..\""));
+        return Err(format!("hostPath {path:?} must be absolute and must not contain \"..\""));
     }
     let kind = match kind {
         "" => HostKind::Any,
@@ -532,7 +534,7 @@ fn host_path(path: &str, kind: &str) -> Result<Source, String> {
         "Socket" => HostKind::Socket,
         "CharDevice" => HostKind::CharDevice,
         "BlockDevice" => HostKind::BlockDevice,
-        _ => return Err(format!("hostPath type {kind:?} is unknown")),
+        _ => return Err(format!("unknown hostPath type {kind:?}")),
     };
     Ok(Source::Host { path: path.to_owned(), kind })
 }
@@ -753,13 +755,13 @@ mod tests {
             ),
             (
                 json!({"hostPath": {"path": "/var/../etc"}}),
-                "hostPath \"/var/../etc\" must be absolute and without \"..\"",
+                "hostPath \"/var/../etc\" must be absolute and must not contain \"..\"",
             ),
             (
                 json!({"nfs": {"server": "files,port=18080", "path": "/"}}),
                 "nfs.server \"files,port=18080\" must be a host name or an IP address",
             ),
-            (json!({"cephfs": {"monitors": []}}), "this kind of volume is not supported"),
+            (json!({"cephfs": {"monitors": []}}), "this volume type is not supported"),
         ] {
             let spec = spec_of(volume);
             let expect = format!("MountVolume.SetUp failed for volume \"v\" : {message}");

@@ -60,7 +60,8 @@ fn a_deadline_can_be_shortened_while_the_pod_runs() {
     "#]]);
 }
 
-/// A pod that ended in time does not count as late, even if the agent was away at that moment.
+/// A pod that finished in time has not exceeded its deadline, even if the agent was down at that
+/// moment.
 #[test]
 fn pod_that_finished_before_its_deadline_is_not_marked_deadline_exceeded() {
     let mut world = with_deadline(60);

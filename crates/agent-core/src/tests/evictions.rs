@@ -46,7 +46,7 @@ fn evicted_pod_is_marked_failed_with_a_reason_after_it_stops() {
     assert_eq!(target.reason.as_deref(), Some("TerminationByKubelet"));
 }
 
-/// The pod's volumes may have filled the disk, and the servers may not answer.
+/// The pod's volumes may have filled the disk, and the servers may be unreachable.
 #[test]
 fn evicted_pod_is_cleaned_up_when_the_disk_is_full() {
     let mut world = World::new(one(json!({})));

@@ -1,6 +1,6 @@
-//! The hashes of containers and volumes must not change with a new version of the agent. With
-//! another hash, an agent writes the files of a volume again, and an agent of an earlier release
-//! that comes back restarts the container.
+//! The hashes of containers and volumes must not change with a new version of the agent. With a
+//! different hash, an agent rewrites the files of a volume, and after a downgrade the older agent
+//! restarts the container.
 
 use expect_test::expect;
 use serde_json::json;

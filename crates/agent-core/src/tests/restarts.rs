@@ -1,4 +1,4 @@
-//! One container's end restarts all containers of its pod, and a sandbox is started again.
+//! One container's exit restarts all containers of its pod, and a sandbox is restarted.
 
 use expect_test::expect;
 use serde_json::json;
@@ -35,7 +35,7 @@ fn all_containers_restart_in_the_order_of_a_new_pod() {
     world.settle().wait(1).end("i-0", 0).settle().wait(1).end("done-0", 0).settle();
     world.wait(1).end("c-0", 42).settle().wait(1).end("d-0", 143).settle();
     world.wait(1).end("i-1", 0).settle();
-    // Another end of the same container restarts it no more than its other rules say.
+    // A different exit of the same container restarts it only as its other rules specify.
     world.wait(1).end("c-1", 1).settle();
     world.check(expect![[r#"
         0s FindImage { image: "a" }

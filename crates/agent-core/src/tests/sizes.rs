@@ -8,7 +8,7 @@ fn refusal(container: Value) -> String {
     World::new(one(container)).want().app.remove(0).run.unwrap_err()
 }
 
-/// Variables of which each holds the one before ten times; `V0` has ten bytes.
+/// Variables that each contain the previous one ten times; `V0` has ten bytes.
 fn tenfold(count: usize) -> Vec<Value> {
     let next =
         |i: usize| json!({"name": format!("V{i}"), "value": format!("$(V{})", i - 1).repeat(10)});
@@ -21,10 +21,13 @@ fn tenfold(count: usize) -> Vec<Value> {
 #[test]
 fn a_variable_or_argument_that_linux_cannot_pass_is_refused() {
     let text = refusal(json!({"env": tenfold(20)}));
-    assert!(text.starts_with("environment variable \"V5\" is longer than 128 KiB"), "{text}");
+    assert!(
+        text.starts_with("environment variable \"V5\" exceeds the Linux limit of 128 KiB"),
+        "{text}"
+    );
     for field in ["command", "args"] {
         let text = refusal(json!({"env": tenfold(5), field: ["$(V4)".repeat(100_000)]}));
-        assert!(text.starts_with("the argument \"$(V4)") && text.len() < 300, "{text}");
+        assert!(text.starts_with("argument \"$(V4)") && text.len() < 300, "{text}");
     }
     let mounts = json!([{"name": "v", "mountPath": "/v", "subPathExpr": "$(V4)$(V4)"}]);
     assert!(refusal(json!({"env": tenfold(5), "volumeMounts": mounts})).starts_with("subPathExpr"));
@@ -36,7 +39,7 @@ fn a_variable_or_argument_that_linux_cannot_pass_is_refused() {
 #[test]
 fn many_copies_of_a_value_share_one_budget() {
     let text = refusal(json!({"env": tenfold(5), "args": vec!["$(V4)"; 50_000]}));
-    assert!(text.contains("more than 8 MiB together"), "{text}");
+    assert!(text.contains("exceed 8 MiB in total"), "{text}");
 
     let container = |i: usize| json!({"name": format!("c{i}"), "image": "web:1"});
     let mut spec = one(json!({}));
@@ -58,5 +61,5 @@ fn the_volumes_of_a_pod_share_one_budget() {
     world.pod["metadata"]["annotations"] = json!({"a": "x".repeat(250_000)});
     let volumes = world.want().volumes;
     assert_eq!(volumes.iter().filter(|volume| volume.source.is_ok()).count(), 134);
-    assert!(volumes[999].source.as_ref().unwrap_err().contains("more than 32 MiB together"));
+    assert!(volumes[999].source.as_ref().unwrap_err().contains("exceed 32 MiB in total"));
 }

@@ -1,5 +1,5 @@
-//! The candidates for image garbage collection. An image that has another name too, or that a
-//! container uses, stays.
+//! The candidates for image garbage collection. An image that has another name or is used by a
+//! container is kept.
 
 use agent_core::{node_status::image_gc::StoredImage, runtime::Error};
 
@@ -16,7 +16,8 @@ impl<E: ContainerEngine> Images<E> {
         Self { runtime, every }
     }
 
-    /// The images that the agent may remove, each by the name that it may remove.
+    /// The images that the agent is allowed to remove, each under the name that it is allowed to
+    /// remove.
     pub(super) async fn list(&self) -> Result<Vec<StoredImage>, Error> {
         let mut names = self.runtime.pulled().all();
         if self.every {

@@ -1,4 +1,4 @@
-//! Measures the free memory, disk space and process ids of the machine, and their use by pods.
+//! Measures the free memory, disk space and process ids of the host, and their use by pods.
 
 use std::{
     collections::BTreeMap,
@@ -18,11 +18,11 @@ use crate::{
     stats::usage::Usage,
 };
 
-/// Measures the machine.
+/// Measures the host.
 pub(super) struct Gauge<E> {
     dir: PathBuf,
     runtime: PodRuntime<E>,
-    /// The engine's folder; `None` until the engine has named it.
+    /// The engine's storage directory; `None` until the engine has reported it.
     images: Option<PathBuf>,
 }
 
@@ -31,7 +31,7 @@ impl<E: ContainerEngine> Gauge<E> {
         Self { dir, runtime, images: None }
     }
 
-    /// The free amounts that the machine reports.
+    /// The free amounts that the host reports.
     pub(super) async fn supplies(&mut self) -> BTreeMap<Signal, Supply> {
         if self.images.is_none() {
             self.images = self.runtime.engine().storage_root().await;
@@ -55,7 +55,7 @@ impl<E: ContainerEngine> Gauge<E> {
         all
     }
 
-    /// A folder on the disk that a signal is about; `None` for memory and process ids.
+    /// A directory on the disk that a signal refers to; `None` for memory and process ids.
     pub(super) fn disk_of(&self, signal: Signal) -> Option<&Path> {
         match signal {
             Signal::PodDisk | Signal::PodFiles => Some(&self.dir),
@@ -95,8 +95,8 @@ pub(super) fn memory(pod: &Pod, usage: &[Usage]) -> PodUse {
     PodUse { memory, ..PodUse::default() }
 }
 
-/// Bytes and files of the file system that has `path`. The part that is reserved for root does not
-/// count, as in `df`, because pods do not get it.
+/// Bytes and inodes of the file system that contains `path`. As in `df`, the part reserved for root
+/// is excluded, because pods cannot use it.
 fn disk(path: &Path) -> Option<(Supply, Supply)> {
     let found = statvfs(path).ok()?;
     let supply = |unit: u64, all: u64, free: u64, available: u64| {

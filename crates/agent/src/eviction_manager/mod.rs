@@ -1,10 +1,10 @@
-//! Keeps the node from running out of memory, disk space and process ids: measures the free
-//! amounts, and carries out the decisions of `agent_core::node_status::pressure`,
+//! Keeps the node from running out of memory, disk space and process ids: measures what is
+//! available, and executes the decisions of `agent_core::node_status::pressure`,
 //! `agent_core::node_status::eviction` and `agent_core::node_status::image_gc`.
 //!
-//! In: the node's pods and the machine's counts. Out: evictions for the driver of pods, removals of
+//! In: the node's pods and the host's counters. Out: evictions for the pod worker loop, removals of
 //! images and of deleted volumes, and the node's conditions ([`EvictionManager::conditions`]).
-//! Checks never overlap: each begins [`CHECK_EVERY`] after the end of the previous check.
+//! Checks never overlap: each starts [`CHECK_EVERY`] after the previous one finished.
 
 mod images;
 mod measure;
@@ -58,11 +58,11 @@ pub struct Rules {
     pub images: ImageRules,
     /// Whether images that the agent did not pull are removed, too.
     pub every_image: bool,
-    /// How long the data of deleted claims stay in the trash.
+    /// How long the data of deleted PVCs stays in the trash.
     pub trash: Retention,
 }
 
-/// The conditions of the node that hold.
+/// The node conditions that are true.
 pub type Conditions = BTreeSet<Condition>;
 
 /// The loop that checks the node's free memory, disk space and process ids.
@@ -104,7 +104,7 @@ impl<E: ContainerEngine> EvictionManager<E> {
         self.conditions.subscribe()
     }
 
-    /// Notified after each check, which may have erased folders from the trash.
+    /// Notified after each check, which may have erased directories from the trash.
     pub fn volumes_changed(&self) -> Arc<Notify> {
         self.volumes_changed.clone()
     }
@@ -130,7 +130,7 @@ impl<E: ContainerEngine> EvictionManager<E> {
         });
     }
 
-    /// Makes the next check include the images, even before their time.
+    /// Makes the next check include the images, even if they are not due yet.
     pub fn sweep_again(&mut self) {
         self.swept = None;
     }
@@ -156,7 +156,7 @@ impl<E: ContainerEngine> EvictionManager<E> {
         }
     }
 
-    /// Whether a shortage is one of the disk that holds the trash.
+    /// Whether a shortage affects the disk that contains the trash.
     fn is_of_trash_disk(&self, shortage: Option<&Shortage>) -> bool {
         let disk = shortage.and_then(|shortage| self.gauge.disk_of(shortage.of));
         disk.is_some_and(|disk| self.eraser.shares_disk_with(disk))
@@ -261,7 +261,7 @@ impl<E: ContainerEngine> EvictionManager<E> {
     }
 }
 
-/// Whether a pod has not ended yet.
+/// Whether a pod has not terminated yet.
 fn is_active(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     !matches!(phase, Some("Succeeded" | "Failed"))
@@ -276,7 +276,7 @@ fn running(pod: &Pod) -> Vec<Running> {
     status.flat_map(|status| Running::of(&namespace, &name, &uid, status)).collect()
 }
 
-/// The images that a pod names.
+/// The images that a pod references.
 fn images_of(pod: &Pod) -> Vec<String> {
     let spec = pod.spec.iter();
     let containers = spec.clone().flat_map(|spec| {

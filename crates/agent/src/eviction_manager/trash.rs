@@ -1,4 +1,4 @@
-//! Erases folders from the node's trash, as `agent_core::storage::trash` decides.
+//! Erases directories from the node's trash, as `agent_core::storage::trash` decides.
 
 use std::{io, os::unix::fs::MetadataExt, path::Path};
 
@@ -11,7 +11,7 @@ use crate::{clock, storage::claim_directories::ClaimDirectories};
 pub(super) struct Eraser {
     folders: ClaimDirectories,
     retention: Retention,
-    /// The deletion of the files of erased folders; there may be millions.
+    /// The deletion of the files of erased directories; there may be millions.
     sweep: Option<JoinHandle<()>>,
 }
 
@@ -20,7 +20,7 @@ impl Eraser {
         Self { folders, retention, sweep: None }
     }
 
-    /// Erases the expired folders; their files are deleted in the background.
+    /// Erases the expired directories; their files are deleted in the background.
     pub(super) fn erase_expired(&mut self) {
         if self.sweep.as_ref().is_none_or(JoinHandle::is_finished) {
             let (folders, retention) = (self.folders.clone(), self.retention);
@@ -30,8 +30,8 @@ impl Eraser {
         }
     }
 
-    /// Frees space and waits for it: ends a deletion that is under way, or else erases the oldest
-    /// folder. Returns false when there is nothing left to free.
+    /// Frees space and waits for it: finishes a deletion in progress, or else erases the oldest
+    /// directory. Returns false when there is nothing left to free.
     pub(super) async fn free_space(&mut self) -> bool {
         if let Some(sweep) = self.sweep.take() {
             log_failure(sweep.await.map_err(io::Error::other));
@@ -52,7 +52,7 @@ impl Eraser {
     }
 }
 
-/// Erases all expired folders, or only the oldest one for lack of space; returns their number.
+/// Erases all expired directories, or only the oldest one for lack of space; returns their number.
 fn erase(folders: &ClaimDirectories, retention: Retention, lacks_space: bool) -> io::Result<usize> {
     let (all, now) = (folders.list_trash(retention)?, clock::now());
     let most = if lacks_space { 1 } else { all.len() };
@@ -77,7 +77,7 @@ fn log_failure(result: io::Result<()>) {
 mod tests {
     use std::time::Duration;
 
-    use model::VolumeFolder;
+    use model::VolumeDir;
 
     use super::*;
 
@@ -88,7 +88,7 @@ mod tests {
         let retention = Retention(Duration::from_secs(3600));
         for (id, age_seconds) in [("new", 10), ("expired", 7200), ("old", 1800)] {
             let (namespace, claim) = ("shop".to_owned(), "data".to_owned());
-            folders.make(&VolumeFolder { namespace, claim, id: id.to_owned() }).unwrap();
+            folders.make(&VolumeDir { namespace, claim, id: id.to_owned() }).unwrap();
             folders.delete(id, None, clock::now().plus_seconds(-age_seconds)).unwrap();
         }
         let mut eraser = Eraser::new(folders.clone(), retention);

@@ -1,4 +1,4 @@
-//! The files in which a [`Fence`] outlives the agent's process.
+//! The files that persist a [`Fence`] across agent restarts.
 
 use std::{
     fs, io,
@@ -13,18 +13,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::session::cache::read;
 
-/// The file in which the kernel names the current boot.
+/// The file with the kernel's boot ID.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// The files of the lease, on a tmpfs because they change every few seconds, and of the roster, on
-/// the disk.
+/// The lease files (on a tmpfs, because they change every few seconds) and the roster file (on
+/// disk).
 pub(super) struct FenceFiles {
     /// The start of the lease by the wall clock, which agents of every release read and write.
     heard: PathBuf,
     lease: PathBuf,
     roster: PathBuf,
     boot: String,
-    /// What the files hold.
+    /// The contents of the files.
     stored: FenceRecord,
 }
 
@@ -42,7 +42,7 @@ impl FenceFiles {
             heard: memory.join("heard.json"),
             lease: memory.join("lease.json"),
             roster: dir.join("roster.json"),
-            // Without an id, only the tmpfs tells one boot from the next.
+            // Without an id, only the tmpfs distinguishes one boot from the next.
             boot: fs::read_to_string(BOOT_ID).unwrap_or_default(),
             stored: FenceRecord::default(),
         }
@@ -110,7 +110,7 @@ mod tests {
         Clocks { now: Timestamp(wall * 1000), uptime: Duration::from_secs(uptime) }
     }
 
-    /// Must not happen: a lease begins again because the clock was set while no agent ran.
+    /// Must not happen: a lease restarts because the clock was changed while no agent was running.
     #[test]
     fn a_lease_keeps_its_age_across_restarts() {
         let dir = tempfile::tempdir().unwrap();
@@ -129,7 +129,7 @@ mod tests {
         let mut rebooted = FenceFiles { boot: "another".into(), ..files() };
         assert_eq!(rebooted.load(clocks(5050, 110)).renewal, None);
 
-        // As an older agent leaves it.
+        // The state that an older agent leaves behind.
         fs::write(dir.path().join("heard.json"), "5500000").unwrap();
         assert_eq!(files().load(clocks(5510, 610)).renewal, Some(Duration::from_secs(600)));
         assert_eq!(files().load(clocks(1000, 610)).renewal, None);

@@ -20,11 +20,11 @@ use crate::{
 pub(crate) struct Executor {
     /// The queue of the session.
     pub(crate) reports: mpsc::Sender<ToServer>,
-    /// The servers that the session dials.
+    /// The servers that the session connects to.
     pub(crate) servers: watch::Sender<Vec<String>>,
     /// The CA certificates that the servers have sent.
     pub(crate) roots: watch::Sender<String>,
-    /// The desired state for the polls of witnesses.
+    /// The desired state, for polling witnesses.
     pub(crate) desired: watch::Sender<DesiredState>,
     pub(crate) saver: Saver,
     pub(crate) fencing: Fencing,
@@ -75,7 +75,7 @@ impl Executor {
         None
     }
 
-    /// Whether the session has taken all reports.
+    /// Whether the session has consumed all reports.
     pub(super) fn is_queue_empty(&self) -> bool {
         self.reports.capacity() == self.reports.max_capacity()
     }

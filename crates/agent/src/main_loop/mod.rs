@@ -46,11 +46,11 @@ pub(crate) struct MainLoop {
     /// `None` on a node without static pods.
     pub(crate) static_pods: Option<StaticPodFiles>,
     pub(crate) observations: mpsc::Receiver<Observation>,
-    /// The pressure conditions that hold.
+    /// The pressure conditions that are true.
     pub(crate) pressure: watch::Receiver<Conditions>,
-    /// Changes when the machine begins to shut down.
+    /// Changes when the host begins to shut down.
     pub(crate) shutting_down: watch::Receiver<bool>,
-    /// Notified when other tasks may have changed the claim directories.
+    /// Notified when other tasks may have changed the PVC directories.
     pub(crate) volumes_changed: Arc<Notify>,
     pub(crate) health: watch::Sender<Health>,
 }

@@ -33,13 +33,13 @@ use crate::{
     options::Options,
 };
 
-/// Longest time for which new pods wait for the rules of the node's first policies.
+/// Maximum time that new pods wait for the rules of the node's first policies.
 const POLICIES_TIME: Duration = Duration::from_secs(10);
 
-/// The file that names the node's own resolvers.
+/// The file that lists the node's own resolvers.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// The file in which systemd-resolved names its upstream resolvers.
+/// The file in which systemd-resolved lists its upstream resolvers.
 const RESOLVED_CONF: &str = "/run/systemd/resolve/resolv.conf";
 
 /// The proxies of a node.
@@ -49,7 +49,7 @@ pub(crate) struct NodeNetwork {
     names: Arc<dns::Context>,
     /// The Service proxy; runs once the pod network exists.
     proxy: Option<Proxy>,
-    /// The Ingress proxy; `None` when it is switched off.
+    /// The Ingress proxy; `None` when it is disabled.
     ingress: Option<Ingress>,
     /// The state of the Ingress ports in the last event.
     ports: ingress::Report,
@@ -213,7 +213,7 @@ fn proxy_status(report: &proxy::Report) -> ProxyStatus {
     }
 }
 
-/// Waits for a value that satisfies `is_new`; for ever without a receiver or a sender.
+/// Waits for a value that satisfies `is_new`; waits forever if there is no receiver or no sender.
 async fn wait_for<T: Clone>(
     receiver: Option<watch::Receiver<T>>,
     is_new: impl FnMut(&T) -> bool,

@@ -41,7 +41,7 @@ async fn load_balancer_service_is_reachable_on_the_node_address() {
     }
     let lab = Lab::new();
     lab.serve("p1", 8080);
-    // Another program listens on the Service's port already.
+    // Another process listens on the Service's port already.
     lab.serve("node", 80);
     let here = slice("lb", ("", 8080), "TCP", &[(P1, "n1")]);
     let cases = MODES.map(|mode| (Family::Ipv4, mode)).into_iter();
@@ -64,8 +64,8 @@ async fn load_balancer_service_is_reachable_on_the_node_address() {
         let local = json!({"externalTrafficPolicy": "Local"});
         rules.sync(&with(local, near)).await.unwrap();
         assert_eq!(lab.calls("out", at), ["p1 called by 192.168.7.1"], "{case}");
-        // Clients outside the allowed ranges get no answer, also not from the node's own program
-        // on that port. One range lies in another.
+        // Clients outside the allowed ranges get no response, not even from the node's own process
+        // on that port. One range contains the other.
         let ranges = json!({"loadBalancerSourceRanges": ["10.244.0.0/16", "10.244.1.0/24"]});
         rules.sync(&with(ranges, near)).await.unwrap();
         assert_eq!(lab.calls("p2", at), ["p1 called by 10.244.1.1"], "{case}");
@@ -89,17 +89,17 @@ async fn node_takes_over_a_load_balancer_ip() {
     lab.serve("p1", 8080);
     let objects = [balanced(POOL, &json!({})), slice("lb", ("", 8080), "TCP", &[(P1, "n1")])];
     opened(&lab).await.sync(&program(ProxyMode::Nftables, &objects)).await.unwrap();
-    // The neighbour still has the link address of the node that held the address before.
+    // The neighbor still has the MAC address of the node that previously owned the address.
     lab.ip("out", "neigh replace 192.168.7.50 lladdr 02:00:00:00:00:01 dev eth0 nud reachable");
     let netns = lab.netns("node");
     let held = HeldAddresses { addresses: [POOL].into(), by: NODE };
-    assert_eq!(sync(&netns, &held).await.unwrap(), ["answer for 192.168.7.50"]);
+    assert_eq!(sync(&netns, &held).await.unwrap(), ["added load balancer address 192.168.7.50"]);
     assert_eq!(lab.calls("out", (POOL, 80)), ["p1 called by 10.244.1.1"]);
     assert_eq!(sync(&netns, &held).await.unwrap(), Vec::<String>::new());
     let neighbours = lab.tool("out", "ip neigh show 192.168.7.50");
     assert!(!neighbours.contains("02:00:00:00:00:01"), "{neighbours}");
     let none = HeldAddresses { addresses: [].into(), by: NODE };
-    assert_eq!(sync(&netns, &none).await.unwrap(), ["answer for 192.168.7.50 no more"]);
+    assert_eq!(sync(&netns, &none).await.unwrap(), ["removed load balancer address 192.168.7.50"]);
     remove_all(&netns).await.unwrap();
     remove_all(&netns).await.unwrap();
     assert!(!lab.tool("node", "ip link").contains("podlb0"));
@@ -130,7 +130,10 @@ async fn health_check_node_port_reports_local_endpoints() {
     assert!(ask().await.unwrap().ends_with(" 503"));
     let mut others = HealthPorts::default();
     let taken = others.serve(&netns, check(1)).await;
-    assert!(taken[0].starts_with("health check of shop/lb at port 30999: "), "{taken:?}");
+    assert!(
+        taken[0].starts_with("cannot serve the health check of shop/lb on port 30999: "),
+        "{taken:?}"
+    );
     ports.serve(&netns, BTreeMap::new()).await;
     assert!(ask().await.is_err());
 }

@@ -41,8 +41,8 @@ async fn pod_stays_attached_to_the_bridge_until_it_is_removed() {
     });
     assert_eq!(settings, ["2000\t3000\n", "0\n", "0\t2147483647\n"]);
 
-    // Docker removes the bridge with its network, when an older agent let Docker make it. The new
-    // bridge takes packets of the size that the node's link has now.
+    // Docker removes the bridge with its network if an older agent let Docker create it. The new
+    // bridge gets the current MTU of the node's interface.
     lab.ip("node", "link set eth1 mtu 1400");
     lab.ip("node", "link del podbr0");
     lab.tool("node", "sysctl -qw net.ipv6.conf.all.forwarding=0");
@@ -50,8 +50,8 @@ async fn pod_stays_attached_to_the_bridge_until_it_is_removed() {
     assert_eq!(repaired.problems, Vec::<String>::new());
     let changed = repaired.changed.join("\n");
     assert!(changed.contains("conf/all/forwarding to 1"), "{changed}");
-    assert!(changed.contains("made the bridge podbr0 (10.244.1.0/24)"), "{changed}");
-    assert!(changed.contains("connected pod0af40107 to podbr0 again"), "{changed}");
+    assert!(changed.contains("created bridge podbr0 (10.244.1.0/24)"), "{changed}");
+    assert!(changed.contains("reattached pod0af40107 to podbr0"), "{changed}");
     assert!(lab.tool("node", "ip link show podbr0").contains("mtu 1400"));
     assert_eq!(lab.calls("node", (POD, 8080)), ["pod called by 10.244.1.1"]);
     assert_eq!(ensure_host(&node, &network).await.unwrap().changed, Vec::<String>::new());
@@ -60,7 +60,7 @@ async fn pod_stays_attached_to_the_bridge_until_it_is_removed() {
         assert_eq!(send_much(from, to, ipv6.embed(ip).into()), 100 << 10, "{ip}");
     }
 
-    // An agent that was killed while it connected a pod does it again.
+    // An agent that was killed while connecting a pod connects it again.
     connect(&node, &network, 1400, veth_config()).await.unwrap();
     assert_eq!(lab.calls("node", (POD, 8080)), ["pod called by 10.244.1.1"]);
 

@@ -25,7 +25,7 @@ use super::{
     web, web_at,
 };
 
-/// Docker's defaults, except for a network range that differs from the machine's.
+/// Docker's defaults, except for a network range that differs from the host's.
 const FLAGS: &str = "--bip=10.200.0.1/24 --ip6tables=false";
 
 /// Nodes of the harness under `tests/harness`; they are removed when this value is dropped.
@@ -60,7 +60,7 @@ impl Cluster {
         format!("/run/netns/{}-n{node}", self.name)
     }
 
-    /// Loads an image with the program `sleep` from the machine's own files.
+    /// Loads an image with the program `sleep` from the host's own files.
     fn load_image(&self, node: u8) {
         let closure = Command::new("ldd").arg("/bin/sleep").output().unwrap();
         let closure = String::from_utf8(closure.stdout).unwrap();
@@ -126,7 +126,7 @@ async fn pods_reach_pods_and_services_on_other_nodes() {
         let socket = cluster.run(&["sock", &number.to_string()]);
         let docker = DockerRuntime::connect(&socket).await.unwrap();
         let netns = Netns::at(cluster.netns(number));
-        // The bridge is made; found unchanged; and changed when its range differs.
+        // The bridge is created, then found unchanged, then updated when its range differs.
         let other = Network { pods: "10.245.0.0/24".parse().unwrap(), ..pods_of(number) };
         let network = pods_of(number);
         assert_eq!(ensure(&docker, &netns, &other).await.unwrap().len(), 1);

@@ -1,4 +1,4 @@
-//! Two nodes that encrypt what their pods say to each other, and a listener on the wire.
+//! Two nodes that encrypt traffic between their pods, and a packet capture between them.
 
 use std::{
     io::{Read, Write},
@@ -28,7 +28,7 @@ use super::{
 
 const HOUR: i64 = 60 * 60 * 1_000;
 
-/// The time after which a packet without an answer counts as dropped.
+/// The time after which a packet without a response counts as dropped.
 const SHORT: Duration = Duration::from_millis(300);
 
 /// Size of a text that only a large packet can carry. Probes are smaller.
@@ -38,7 +38,7 @@ const WORDS_BYTES: usize = 1_000;
 const P1: Ipv4Addr = Ipv4Addr::new(10, 244, 1, 5);
 const P2: Ipv4Addr = Ipv4Addr::new(10, 244, 2, 5);
 
-/// Hears all packets between the nodes.
+/// Captures all packets between the nodes.
 struct Wire(OwnedFd);
 
 impl Wire {
@@ -61,7 +61,8 @@ impl Wire {
         packets
     }
 
-    /// Whether the words were on the wire in plain text, and whether large packets of a slot were.
+    /// Whether the text was captured unencrypted, and whether large packets of a slot were
+    /// captured.
     fn heard(&self, words: &str, slot: Slot) -> (bool, bool) {
         let packets = self.packets();
         let has = |packet: &Vec<u8>, part: &[u8]| packet.windows(part.len()).any(|at| at == part);
@@ -98,7 +99,7 @@ fn introduce(proxies: &[Proxy; 2], generation: u64, keyrings: [Option<Keyring>; 
     }
 }
 
-/// The keys that the nodes show once they differ from the earlier ones.
+/// The keys that the nodes report once they differ from the earlier ones.
 async fn new_keyrings(proxies: &[Proxy; 2], before: [Option<Keyring>; 2]) -> [Option<Keyring>; 2] {
     let mut keyrings = before;
     for (proxy, keyring) in proxies.iter().zip(&mut keyrings) {
@@ -111,7 +112,7 @@ async fn new_keyrings(proxies: &[Proxy; 2], before: [Option<Keyring>; 2]) -> [Op
     keyrings
 }
 
-/// Waits until a node sends packets for a pod by this device.
+/// Waits until a node sends packets for a pod through this device.
 async fn sends_by(fabric: &Fabric, name: &str, proxy: &Proxy, pod: Ipv4Addr, device: &str) {
     let mut report = proxy.report();
     proxy.look();
@@ -141,7 +142,7 @@ fn connect(fabric: &Fabric) -> [TcpStream; 2] {
     [from, to]
 }
 
-/// Sends words so often that they fill a large packet.
+/// Sends the text, repeated to fill a large packet.
 fn pass([from, to]: &mut [TcpStream; 2], words: &str) {
     let words = words.repeat(WORDS_BYTES / words.len());
     from.write_all(words.as_bytes()).unwrap();
@@ -159,7 +160,7 @@ async fn cross_node_pod_traffic_is_encrypted_on_any_network() {
     let wire = Wire::of(&fabric);
     let (p1, p2) = (fabric.path("p1"), fabric.path("p2"));
     serve(&p2, "p2", 8080);
-    // The listener hears what is not encrypted.
+    // The capture sees unencrypted traffic.
     let plain = [1, 2].map(|number| start(&fabric, number, false));
     introduce(&plain, 1, [None; 2]);
     let keyrings = new_keyrings(&plain, [None; 2]).await;
@@ -167,7 +168,7 @@ async fn cross_node_pod_traffic_is_encrypted_on_any_network() {
     assert_eq!(calls(&p1, (P2, 8080)), ["p2 called by 10.244.1.5"]);
     assert_eq!(wire.heard("called by", Slot::First), (true, false));
 
-    // One node that requires encryption is enough, and a node without a key is named.
+    // One node that requires encryption is enough, and a node without a key is reported.
     let [first, second] = plain;
     drop(first);
     let proxies = [start(&fabric, 1, true), second];
@@ -186,7 +187,8 @@ async fn cross_node_pod_traffic_is_encrypted_on_any_network() {
     let keyless = (Ipv4Addr::new(10, 244, 3, 5), 8080);
     assert_eq!(calls(&p1, keyless), ["No route to host (os error 113)"]);
 
-    // Plain packets with a pod's address are dropped, as a machine on the wire could send them.
+    // Unencrypted packets with a pod's address are dropped, because any host on the network could
+    // send them.
     let mut connection = connect(&fabric);
     serve(&p1, "p1", 8080);
     assert_eq!(calls(&p2, (P1, 8080)), ["p1 called by 10.244.2.5"]);
@@ -195,7 +197,7 @@ async fn cross_node_pod_traffic_is_encrypted_on_any_network() {
     assert_eq!(inside(&p2, call).unwrap_err().kind(), std::io::ErrorKind::TimedOut);
     fabric.run("n2", "ip route del 10.244.1.5");
 
-    // New keys cost no connection.
+    // Key rotation does not break connections.
     pass(&mut connection, "with the old key");
     CLOCK.store(12 * HOUR, Ordering::Relaxed);
     let new = new_keyrings(&proxies, keyrings).await;
@@ -205,7 +207,7 @@ async fn cross_node_pod_traffic_is_encrypted_on_any_network() {
     pass(&mut connection, "between the keys");
     CLOCK.store(24 * HOUR, Ordering::Relaxed);
     let mut is_new = false;
-    // On a busy machine, probes are late, and packets take the old key for a while.
+    // On a busy host, probes are delayed, and packets use the old key for a while.
     for _ in 0..10 {
         sends_by(&fabric, "n1", &proxies[0], P2, "podwg1").await;
         sends_by(&fabric, "n2", &proxies[1], P1, "podwg1").await;

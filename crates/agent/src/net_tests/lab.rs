@@ -1,4 +1,4 @@
-//! A node, two pods and a neighbour as network namespaces of their own.
+//! A node, two pods and a neighbor as network namespaces of their own.
 
 use std::{
     fs::File,
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::{command::Netns, network::Network, runtime::pause_image};
 
-/// Longest time of one connection on a busy machine.
+/// Maximum time of one connection on a busy host.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Time after which a connection counts as dropped. The kernel tries the first packet again after a
@@ -27,8 +27,8 @@ const SILENCE: Duration = Duration::from_millis(1500);
 static LABS: AtomicU32 = AtomicU32::new(0);
 
 /// `node` has the bridge podbr0 (10.244.1.1/24) with `p1` (10.244.1.5) and `p2` (10.244.1.6), and
-/// eth1 (192.168.7.2/24) to `out` (192.168.7.1), its default gateway. Each of these addresses has a
-/// twin of IPv6 ([`at`]). Dropping this value removes all of them.
+/// eth1 (192.168.7.2/24) to `out` (192.168.7.1), its default gateway. Each of these addresses has
+/// an IPv6 counterpart ([`at`]). Dropping this value removes all of them.
 pub(super) struct Lab {
     prefix: String,
     /// For the files of the node's agent.
@@ -64,7 +64,7 @@ impl Lab {
             ip(&format!("netns add {}", lab.name(name)));
             lab.ip(name, "link set lo up");
         }
-        // A new namespace starts with this on. The pods' bridge has a switch of its own.
+        // A new namespace starts with this enabled. The pod bridge has its own setting.
         lab.tool("node", "sysctl -qw net.bridge.bridge-nf-call-iptables=0");
         lab.tool("node", "sysctl -qw net.ipv6.conf.all.forwarding=1");
         lab.ip("node", "link add podbr0 type bridge nf_call_ip6tables 1");
@@ -99,7 +99,7 @@ impl Lab {
         self.ip(b, "link set eth0 up");
     }
 
-    /// Gives a device an address of each family, with the neighbours in the same 256 addresses.
+    /// Assigns a device an address of each family, in a subnet of 256 addresses.
     fn address(&self, name: &str, device: &str, ip: Ipv4Addr) {
         self.ip(name, &format!("addr add {ip}/24 dev {device}"));
         self.ip(name, &format!("addr add {}/120 dev {device} nodad", at(Family::Ipv6, ip)));
@@ -139,12 +139,12 @@ impl Lab {
         inside(&self.path(name), work)
     }
 
-    /// Starts a TCP server that answers with its name and the client's address.
+    /// Starts a TCP server that responds with its name and the client's address.
     pub(super) fn serve(&self, name: &'static str, port: u16) {
         serve(&self.path(name), name, port);
     }
 
-    /// Starts a UDP server that answers with its name.
+    /// Starts a UDP server that responds with its name.
     pub(super) fn serve_udp(&self, name: &'static str, port: u16) {
         let at = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
         let socket = self.inside(name, || UdpSocket::bind(at).unwrap());
@@ -156,7 +156,7 @@ impl Lab {
         });
     }
 
-    /// Connects to a TCP server and returns its answer, or the error of the connection.
+    /// Connects to a TCP server and returns its response, or the error of the connection.
     pub(super) fn call(
         &self,
         from: &str,
@@ -165,14 +165,14 @@ impl Lab {
         call(&self.path(from), to.into())
     }
 
-    /// Whether connections to this address get neither an answer nor a refusal.
+    /// Whether connections to this address are silently dropped.
     pub(super) fn is_silent(&self, from: &str, to: impl Into<SocketAddr>) -> bool {
         let to = to.into();
         let tried = self.inside(from, || TcpStream::connect_timeout(&to, SILENCE));
         tried.is_err_and(|cause| cause.kind() == ErrorKind::TimedOut)
     }
 
-    /// The different answers of many calls, sorted.
+    /// The distinct responses to many calls, sorted.
     pub(super) fn calls(&self, from: &str, to: impl Into<SocketAddr>) -> Vec<String> {
         calls(&self.path(from), to)
     }
@@ -195,8 +195,8 @@ impl Sandbox {
         let dir = tempfile::tempdir().unwrap();
         let (bytes, program) = (dir.path().join("bytes"), dir.path().join("pause"));
         std::fs::write(&bytes, pause_image::program()).unwrap();
-        // The kernel runs no file that a process may write, and a child of another test may have
-        // inherited the file that this process wrote.
+        // The kernel does not execute a file that is open for writing, and a child of another test
+        // may have inherited the file that this process wrote.
         let copied = Command::new("install").arg(&bytes).arg(&program).status().unwrap();
         assert!(copied.success());
         let mut command = Command::new("nsenter");
@@ -240,8 +240,8 @@ pub(super) fn inside<T: Send>(netns: &str, work: impl FnOnce() -> T + Send) -> T
     })
 }
 
-/// Starts a TCP server for both families that answers with its name and the client's IPv4 address,
-/// or that in which the client's IPv6 address ends.
+/// Starts a dual-stack TCP server that responds with its name and the client's IPv4 address, or the
+/// IPv4 address embedded at the end of the client's IPv6 address.
 pub(super) fn serve(netns: &str, name: &'static str, port: u16) {
     let at = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
     let listener = inside(netns, || TcpListener::bind(at).unwrap());
@@ -254,7 +254,7 @@ pub(super) fn serve(netns: &str, name: &'static str, port: u16) {
                     Ipv4Addr::new(a, b, c, d)
                 }
             };
-            // The client may have closed the connection before its answer.
+            // The client may have closed the connection before its response.
             drop(writeln!(stream, "{name} called by {from}"));
         }
     });
@@ -270,7 +270,7 @@ fn call(netns: &str, to: SocketAddr) -> Result<String, std::io::Error> {
     })
 }
 
-/// The different answers of many calls, sorted.
+/// The distinct responses to many calls, sorted.
 pub(super) fn calls(netns: &str, to: impl Into<SocketAddr>) -> Vec<String> {
     /// With two endpoints, 24 calls miss one of them in 1 of 2^23 runs.
     const CALLS: usize = 24;
@@ -318,7 +318,7 @@ pub(super) fn ipv6() -> Cidr<Ipv6Addr> {
     "fd00::/96".parse().unwrap()
 }
 
-/// The address of a family for an IPv4 address of the lab: itself, or its twin of IPv6.
+/// Maps an IPv4 address of the lab to a family: the address itself, or its IPv6 counterpart.
 pub(super) fn at(family: Family, ip: Ipv4Addr) -> IpAddr {
     match family {
         Family::Ipv4 => ip.into(),
@@ -333,7 +333,7 @@ pub(super) fn facts_in(family: Family) -> Facts<IpAddr> {
     }
 }
 
-/// The value with IPv6 addresses and ranges in place of those of IPv4.
+/// The value with its IPv4 addresses and ranges replaced by IPv6 ones.
 fn twin(value: &Value) -> Value {
     match value {
         Value::String(text) => match (text.parse(), text.parse::<Cidr>()) {
@@ -349,7 +349,7 @@ fn twin(value: &Value) -> Value {
     }
 }
 
-/// Adds to each list with addresses the same addresses of IPv6.
+/// Adds the IPv6 counterparts to each list of addresses.
 fn extend(value: &mut Value) {
     match value {
         Value::Array(all) => {
@@ -362,7 +362,7 @@ fn extend(value: &mut Value) {
     }
 }
 
-/// The objects of a cluster with both families, from Services and EndpointSlices of IPv4.
+/// The objects of a dual-stack cluster, derived from IPv4 Services and EndpointSlices.
 pub(super) fn of_both_families(objects: &[Object]) -> Vec<Object> {
     let both = |object: &Object| {
         let mut value = object.value();

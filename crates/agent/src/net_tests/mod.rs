@@ -66,14 +66,14 @@ fn web_at(endpoints: &[(Ipv4Addr, &str)]) -> Object {
     slice("web", ("http", 8080), "TCP", endpoints)
 }
 
-/// Services behave alike in both modes. Each test changes the mode of a node that runs.
+/// Services behave the same in both modes. Each test changes the mode of a running node.
 const MODES: [ProxyMode; 2] = [ProxyMode::Iptables, ProxyMode::Nftables];
 
 fn program(mode: ProxyMode, objects: &[Object]) -> Program {
     program_in(Family::Ipv4, mode, objects)
 }
 
-/// The rules of one family in a cluster with both.
+/// The rules of one family in a dual-stack cluster.
 fn program_in(family: Family, mode: ProxyMode, objects: &[Object]) -> Program {
     let objects = of_both_families(objects);
     let services = objects.iter().filter_map(|o| o.view());
@@ -126,7 +126,7 @@ async fn kernel_accepts_every_rule_type() {
     }
     let mut iptables = Iptables::open(lab.netns("node"), Family::Ipv4).await.unwrap();
     iptables.sync(&program(ProxyMode::Iptables, &objects).rules).await.unwrap();
-    // When iptables refuses the rules, the error names the line, and the old rules stay.
+    // When iptables rejects the rules, the error identifies the line, and the old rules stay.
     let bad = "*nat\n:KUBE-SERVICES - [0:0]\n-A KUBE-SERVICES -m nonsense -j RETURN\nCOMMIT\n";
     let failed = iptables.restore(bad).await;
     let Err(Error::Line { number, line, .. }) = failed else { panic!("{failed:?}") };
@@ -164,7 +164,7 @@ async fn services_are_reachable_from_pods_nodes_and_outside() {
             assert_eq!(lab.calls("node", (node, 30080)), by_node, "{case}");
             if family == Family::Ipv4 {
                 assert_eq!(lab.calls("node", (loopback, 30080)), by_node, "{case}");
-                // Questions for names go to the name server of the node.
+                // DNS queries go to the node's DNS server.
                 let names = (facts().pod_cidr.gateway(), 53);
                 assert_eq!(lab.calls("p1", names), ["node called by 10.244.1.5"], "{case}");
             }
@@ -172,8 +172,8 @@ async fn services_are_reachable_from_pods_nodes_and_outside() {
             // node's address.
             assert_eq!(lab.calls("p1", (p2, 8080)), ["p2 called by 10.244.1.5"], "{case}");
             assert_eq!(lab.calls("p1", (out, 9000)), ["out called by 192.168.7.2"], "{case}");
-            // A removed endpoint gets no connections; without endpoints connections are refused at
-            // once.
+            // A removed endpoint gets no connections; without endpoints connections are refused
+            // immediately.
             rules.sync(&program(&[web(), web_at(&[(P2, "n1")])])).await.unwrap();
             assert_eq!(lab.calls("p1", (web_ip, 80)), ["p2 called by 10.244.1.5"], "{case}");
             rules.sync(&program(&[web()])).await.unwrap();
@@ -218,7 +218,7 @@ async fn traffic_policies_and_session_affinity_are_enforced() {
         for mode in MODES {
             let case = format!("{family:?} {mode:?}");
             rules.sync(&program_in(family, mode, &objects)).await.unwrap();
-            // The answer to the client goes through the node, so the client's own address can be
+            // The response to the client goes through the node, so the client's own address can be
             // kept.
             assert_eq!(lab.calls("out", (node, 30081)), ["p1 called by 192.168.7.1"], "{case}");
             let chosen = lab.calls("node", sticky);
@@ -227,7 +227,7 @@ async fn traffic_policies_and_session_affinity_are_enforced() {
             rules = opened_in(family, &lab).await;
             rules.sync(&program_in(family, mode, &objects)).await.unwrap();
             assert_eq!(lab.calls("node", sticky), chosen, "{case}");
-            // A client whose endpoint is gone gets another.
+            // A client whose endpoint no longer exists gets another.
             let (left, name) = if chosen[0].starts_with("p1") { (P2, "p2") } else { (P1, "p1") };
             let fewer = [objects[2].clone(), slice("sticky", ("", 8080), "TCP", &[(left, "n1")])];
             rules.sync(&program_in(family, mode, &fewer)).await.unwrap();
@@ -257,7 +257,7 @@ async fn docker_isolation_rules_do_not_block_pod_traffic() {
         // Docker restarts and inserts its own rules first.
         lab.tool("node", "iptables -I FORWARD 1 -o podbr0 -j DROP");
         let repaired = rules.check().await.unwrap();
-        assert_eq!(repaired, ["placed our jumps at the head of filter FORWARD"]);
+        assert_eq!(repaired, ["inserted the agent's jump rules at the top of filter FORWARD"]);
         assert_eq!(lab.calls("out", (P1, 8080)), ["p1 called by 192.168.7.1"], "{mode:?}");
         let jumps = lab.tool("node", "iptables -S FORWARD").matches("KUBE-FORWARD").count();
         assert_eq!(jumps, 1);
@@ -317,7 +317,7 @@ async fn large_ruleset_is_checked_by_sampling_and_repaired() {
     let mut rules = opened(&lab).await;
     rules.sync(&program(ProxyMode::Iptables, &objects)).await.unwrap();
     assert_eq!(rules.check().await.unwrap(), Vec::<String>::new());
-    // Changes between the steps of a check are no damage, and hide none.
+    // Changes between the steps of a check are not reported as damage, and do not hide any.
     assert!(rules.read_ahead().await.unwrap());
     rules.sync(&program(ProxyMode::Iptables, &objects[2..])).await.unwrap();
     while rules.read_ahead().await.unwrap() {}
@@ -412,7 +412,7 @@ async fn udp_clients_follow_the_endpoints() {
         let (first, second) = (led_to(P1), led_to(P2));
         let mut conntrack = Conntrack::new(lab.netns("node"), family);
         rules.sync(&first).await.unwrap();
-        // One socket for all questions, as resolvers and game servers use it: its conntrack entry
+        // One socket for all queries, as resolvers and game servers use it: its conntrack entry
         // outlives the endpoint.
         let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
         let socket = lab.inside("node", || UdpSocket::bind(any).unwrap());
@@ -446,7 +446,7 @@ async fn host_sysctls_are_set_and_reported() {
         return;
     }
     let lab = Lab::new();
-    // A new namespace starts with the machine's settings.
+    // A new namespace starts with the host's settings.
     lab.tool("node", "sysctl -qw net.ipv4.ip_forward=0 net.ipv4.conf.all.route_localnet=0");
     let checked = network::ensure_host(&lab.netns("node"), &network()).await.unwrap();
     assert_eq!(checked.problems, Vec::<String>::new());
@@ -476,7 +476,7 @@ async fn routes_are_added_and_removed() {
     assert_eq!(routes::sync(&netns, &want).await.unwrap().made.len(), 1);
     assert_eq!(routes::read(&netns).await.unwrap().routes, want);
     assert_eq!(routes::sync(&netns, &want).await.unwrap().made, Vec::<String>::new());
-    // A node behind a router cannot be a next hop; the others are reached all the same.
+    // A node behind a router cannot be a next hop; the other nodes are still reachable.
     let mixed = Routes::from([
         (entry("10.244.3.0/24"), Hop::Via(far.into())),
         (entry("10.244.4.0/24"), Hop::Via(via.into())),
@@ -484,7 +484,7 @@ async fn routes_are_added_and_removed() {
     lab.ip("node", "route del default");
     let synced = routes::sync(&netns, &mixed).await.unwrap();
     assert_eq!(synced.refused.len(), 1, "{synced:?}");
-    assert!(synced.refused[0].starts_with("could not route 10.244.3.0/24 via 172.30.0.1: "));
+    assert!(synced.refused[0].starts_with("cannot route 10.244.3.0/24 via 172.30.0.1: "));
     let there: Vec<_> = routes::read(&netns).await.unwrap().routes.into_keys().collect();
     assert_eq!(there, [entry("10.244.4.0/24")]);
     routes::remove_all(&netns).await.unwrap();
@@ -545,7 +545,7 @@ fn say(message: &Message) -> String {
 
 #[tokio::test]
 async fn names_are_answered_over_udp_and_tcp() {
-    // A second server with another domain stands for the node's resolver.
+    // A second server with another domain acts as the node's resolver.
     let any = "127.0.0.1:0".parse().unwrap();
     let upstream = Dns::start(any, Resolvers::default(), Arc::default()).await.unwrap();
     let example = service("x", json!({"clusterIP": "10.96.0.99", "ports": [{"port": 80}]}));
@@ -583,7 +583,7 @@ async fn names_are_answered_over_udp_and_tcp() {
         A nothing.shop.svc.corp.example. NXDomain 
     "#]]
     .assert_eq(&text);
-    // An answer of more than 512 bytes is truncated over UDP, and complete over TCP.
+    // A response of more than 512 bytes is truncated over UDP, and complete over TCP.
     let many = question("many.shop.svc.cluster.local.", RecordType::A);
     assert!(ask_udp(dns.address(), &many).await.metadata.truncation);
     assert_eq!(ask_tcp(dns.address(), &many).await.answers.len(), 100);
@@ -605,8 +605,8 @@ fn config_with_ipv6(lab: &Lab) -> Config {
     Config { network, ..config(lab) }
 }
 
-/// What a proxy gets that works in the namespace, with the defaults of everything else. The folder
-/// is for its keys.
+/// The configuration of a proxy that runs in the namespace, with defaults for everything else. The
+/// directory is for its keys.
 fn config_in(netns: Netns, facts: Facts, network: Network, folder: &Path) -> Config {
     let keys = folder.join(facts.node.as_str());
     Config {
@@ -615,7 +615,7 @@ fn config_in(netns: Netns, facts: Facts, network: Network, folder: &Path) -> Con
         network,
         dns: "127.0.0.1:0".parse().unwrap(),
         domain: "cluster.local".into(),
-        // No test asks the resolvers of the machine.
+        // No test queries the host's resolvers.
         resolv_conf: "/dev/null".into(),
         resolvers: Resolvers::default(),
         tunnel: Tunnel::Auto,
@@ -660,7 +660,7 @@ async fn proxy_programs_the_latest_state_and_repairs_flushed_rules() {
     };
     assert!(is_served());
     assert!(lab.tool("node", "ip route").contains("10.244.2.0/24 via 192.168.7.1"));
-    // Rules that were flushed by hand are restored on request, or else at the next regular check.
+    // Rules that were flushed manually are restored on request, or else at the next regular check.
     lab.tool("node", "iptables -t nat -F");
     lab.tool("node", "ip6tables -t nat -F");
     lab.tool("node", "ip route flush proto 77");

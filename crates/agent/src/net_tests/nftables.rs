@@ -20,14 +20,14 @@ use super::{
     program_in,
 };
 
-/// Sets that are tried, at some 100 ms each.
+/// The number of sets to try, at about 100 ms each.
 const SETS: usize = 24;
 
-/// Longest time for one call of nft.
+/// Maximum time for one call of nft.
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// One Service with its endpoints. Addresses and node ports come from small ranges, so that
-/// Services also want the same ones.
+/// Services also conflict.
 fn any_service() -> impl Strategy<Value = Vec<Object>> {
     let policy = || select(vec!["Cluster", "Local"]);
     let ranges = select(vec![
@@ -63,7 +63,7 @@ fn any_service() -> impl Strategy<Value = Vec<Object>> {
     )
 }
 
-/// Must not happen: the kernel refuses a change, or holds something else after it.
+/// Must not happen: the kernel rejects a change, or has different contents after it.
 #[tokio::test]
 async fn kernel_accepts_transitions_between_arbitrary_rulesets() {
     if !may_run() {
@@ -76,7 +76,7 @@ async fn kernel_accepts_transitions_between_arbitrary_rulesets() {
         let objects = vec(any_service(), 0..12).new_tree(&mut runner).unwrap().current().concat();
         for (family, nftables) in &mut tables {
             let table = program_in(*family, ProxyMode::Nftables, &objects).table.unwrap();
-            // Elements alone differ from the frame, and go over netlink in both directions.
+            // Only the elements differ from the frame, so they are added and removed over netlink.
             for table in [table.clone(), Arc::new(table.frame()), table] {
                 nftables.sync(&table).await.unwrap_or_else(|e| panic!("{e:?}: {objects:#?}"));
                 assert_eq!(nftables.check().await.unwrap(), Vec::<String>::new(), "{objects:#?}");
@@ -85,7 +85,8 @@ async fn kernel_accepts_transitions_between_arbitrary_rulesets() {
     }
 }
 
-/// Must not happen: a change that the kernel refuses counts as written, or is made in part.
+/// Must not happen: a change that the kernel rejects is treated as written, or is partially
+/// applied.
 #[tokio::test]
 async fn many_elements_come_and_go_in_one_transaction() {
     if !may_run() {

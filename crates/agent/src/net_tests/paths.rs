@@ -1,4 +1,4 @@
-//! Two nodes on a network that carries what it likes.
+//! Two nodes on a network that may drop some kinds of packets.
 
 use std::{
     io::{Read, Write},
@@ -32,7 +32,7 @@ use super::{
 /// The address of a Service whose endpoint is a program on node `1` itself.
 const API: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 
-/// The begin of the pods' IPv6 addresses.
+/// The prefix of the pods' IPv6 addresses.
 pub(super) const IPV6: &str = "fd00:10:244::";
 
 static FABRICS: AtomicU32 = AtomicU32::new(0);
@@ -40,7 +40,7 @@ static FABRICS: AtomicU32 = AtomicU32::new(0);
 /// Nodes `1` and `2` (192.168.7.1 and .2, links of 1,400 bytes) with a pod each (10.244.1.5 and
 /// 10.244.2.5), behind a switch with a firewall. Dropping this value removes all of them.
 pub(super) struct Fabric {
-    /// The begin of the nodes' addresses.
+    /// The prefix of the nodes' addresses.
     net: &'static str,
     prefix: String,
     folder: TempDir,
@@ -51,7 +51,7 @@ impl Fabric {
         Self::on("192.168.7.")
     }
 
-    /// With addresses of the nodes that begin so.
+    /// Uses this prefix for the nodes' addresses.
     fn on(net: &'static str) -> Self {
         let number = FABRICS.fetch_add(1, Ordering::Relaxed);
         let fabric = Self {
@@ -93,7 +93,8 @@ impl Fabric {
             fabric.run(&node, "sysctl -qw net.ipv6.conf.all.forwarding=1");
             fabric.run(&pod, &format!("ip address add {}/120 dev eth0 nodad", address(5)));
             fabric.run(&pod, &format!("ip route add ::/0 via {}", address(1)));
-            // A host that demands that answers leave by the device on which the question came.
+            // A host that requires replies to leave through the device on which the request
+            // arrived.
             fabric.run(&node, "sysctl -qw net.ipv4.conf.eth0.rp_filter=1");
             // A host whose firewall allows nothing but SSH.
             fabric.run(&node, &format!("{tables} -P INPUT DROP"));
@@ -224,7 +225,7 @@ async fn pods_reach_other_nodes_on_any_network() {
         agent_core::network::paths::TUNNEL_PORT
     );
     assert_eq!(fabric.run("n1", &sent), "", "the tunnel takes no entries");
-    // The firewall of the node does not keep its pods from Services that the node itself answers.
+    // The node's firewall does not block its pods from Services that the node itself serves.
     serve(&fabric.path("n1"), "api", 6443);
     assert_eq!(calls(&p1, (API, 443)), ["api called by 10.244.1.5"]);
     fabric.drop_pods(false);
@@ -233,7 +234,7 @@ async fn pods_reach_other_nodes_on_any_network() {
     }
     assert_eq!(calls(&p1, (there, 8080)), ["p2 called by 10.244.1.5"]);
     both.iter().for_each(|ip| assert_eq!(send_much(&p1, &p2, *ip), 100 << 10, "{ip}"));
-    // A node that vanishes is named.
+    // A node that becomes unreachable is reported.
     fabric.run("sw", "ip link set n2 down");
     let silent = vec![IpAddr::from([192, 168, 7, 2])];
     reaches(&proxies[0], Reach { silent, ..direct }).await;
@@ -300,7 +301,7 @@ async fn pods_reach_each_other_again_after_a_link_has_flapped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_conntrack_table_is_reported_until_it_drains() {
-    /// The kernel's own limit on large machines. Only the whole machine can have another.
+    /// The kernel's default limit on large hosts. It can only be changed for the whole host.
     const ENTRIES_MAX: u64 = 262_144;
     if !may_run() {
         return;
@@ -322,7 +323,7 @@ async fn full_conntrack_table_is_reported_until_it_drains() {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         for number in 0..u32::try_from(limit).unwrap() {
             let to = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
-            // The kernel may refuse the last ones.
+            // The kernel may reject the last ones.
             let _refused = socket.send_to(&[], (to, 9));
         }
     });

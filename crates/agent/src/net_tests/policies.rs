@@ -23,7 +23,7 @@ use super::{
 /// Every pod listens at these ports; `81` has the name `admin`.
 const PORTS: [u16; 2] = [80, 81];
 
-/// Longest time of a connection; a refused one ends at once.
+/// Maximum time of a connection; a refused one fails immediately.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A pod by its namespace and name.
@@ -137,7 +137,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-/// One way to name the other ends or the ports of a rule, and what it means.
+/// One way to specify the peers or the ports of a rule, and what it matches.
 type Choice<T> = (Value, fn(T) -> bool);
 
 /// A policy, and whether it allows a connection.
@@ -146,7 +146,7 @@ type Case = (Value, Box<dyn Fn(Dial) -> bool>);
 /// The policies of the table: namespace `x` isolates its pods, or its pod `a`, in each direction.
 fn cases() -> Vec<Case> {
     let of = |spec: Value| json!([spec]);
-    // Each range also with its twin of IPv6.
+    // Each range together with its IPv6 counterpart.
     let block = |cidr: &str, except: &[&str]| {
         let twin = |range: &str| ipv6().embed_range(range.parse().unwrap()).to_string();
         let twins: Vec<String> = except.iter().map(|range| twin(range)).collect();
@@ -235,7 +235,7 @@ async fn network_policies_allow_only_the_specified_traffic() {
             .list::<Pod>(None)
             .filter_map(|(_, pod)| LocalPod::of(pod, pod.status.as_ref()?, policies.iter()));
         let local: Vec<LocalPod> = local.collect();
-        // Every fifth case, and so each choice of peers and of ports, also holds over IPv6.
+        // Every fifth case, and so each choice of peers and ports, is also checked over IPv6.
         let families = Family::ALL.into_iter().zip([&mut ipv4, &mut ipv6]);
         let families = families.take(if number % 5 == 0 { 2 } else { 1 });
         let mut found = vec![];
@@ -251,7 +251,7 @@ async fn network_policies_allow_only_the_specified_traffic() {
         for (family, found) in found {
             assert_eq!(differences(found), [], "{family:?} {spec:#}");
         }
-        // The reason that people get is the same.
+        // The reason shown to users is the same.
         let pod = |name: Name| view.get::<Pod>(&name.0.to_string(), &name.1.to_string()).unwrap();
         let explained = every.iter().copied().filter(|(from, to, port)| {
             let (from, to, port) = (pod(*from), pod(*to), Some(i32::from(*port)));

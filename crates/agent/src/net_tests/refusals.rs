@@ -1,4 +1,4 @@
-//! The answer to a connection that a NetworkPolicy denies, when the client connects to a Service.
+//! The response to a connection that a NetworkPolicy denies, when the client connects to a Service.
 
 use std::{io::ErrorKind, net::Ipv4Addr};
 

@@ -1,8 +1,8 @@
-//! Holds the addresses of load balancers on a node, and serves their health checks.
+//! Assigns load balancer addresses to a node, and serves their health checks.
 //!
-//! In: the addresses of the cluster's pool that the node must hold, and the checks to serve. Out:
-//! addresses on a device of their own, announced on the link of the node's own address, and HTTP
-//! answers. The kernel answers ARP for its addresses on every link. Called by
+//! In: the addresses from the cluster's pool that the node must own, and the checks to serve. Out:
+//! addresses on a dedicated device, announced on the link of the node's own address, and HTTP
+//! responses. The kernel replies to ARP for its addresses on every link. Called by
 //! `agent::network::proxy`.
 
 use std::{
@@ -35,20 +35,20 @@ use crate::command::{CommandError, Netns, blocking, run};
 /// ports, because every node supports bridges.
 const DEVICE: &str = "podlb0";
 
-/// Longest time for one command.
+/// Maximum time for one command.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// The reason why the node does not hold the addresses.
+/// An error while assigning the addresses to the node.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// `ip` is missing, hangs or fails.
     #[error(transparent)]
     Command(#[from] CommandError),
     /// The output of `ip -j` is not a list of addresses.
-    #[error("ip -j address: {0}; iproute2 4.18 or newer is needed")]
+    #[error("ip -j address: {0}; iproute2 4.18 or newer is required")]
     Json(#[from] serde_json::Error),
-    /// The addresses could not be announced to the neighbours.
-    #[error("announce addresses by ARP from {by}")]
+    /// The addresses could not be announced to the neighbors.
+    #[error("cannot send ARP announcements from {by}")]
     Announce {
         /// The node's own address.
         by: Ipv4Addr,
@@ -58,7 +58,7 @@ pub enum Error {
     },
 }
 
-/// The addresses that a node holds.
+/// The addresses that a node owns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldAddresses {
     /// The addresses.
@@ -93,9 +93,8 @@ async fn read(netns: &Netns) -> Result<Option<BTreeSet<Ipv4Addr>>, Error> {
     Ok(Some(devices.into_iter().flat_map(|d| d.addr_info).map(|address| address.local).collect()))
 }
 
-/// Adds and removes addresses as needed, and announces all of them to the neighbours: a neighbour
-/// that misses a single announcement sends to the old node for minutes. Returns a sentence for each
-/// change.
+/// Adds and removes addresses as needed, and announces all of them: a neighbor that misses a single
+/// announcement keeps sending to the old node for minutes. Returns a message for each change.
 pub async fn sync(netns: &Netns, want: &HeldAddresses) -> Result<Vec<String>, Error> {
     let there = read(netns).await?;
     let mut batch = String::new();
@@ -115,8 +114,8 @@ pub async fn sync(netns: &Netns, want: &HeldAddresses) -> Result<Vec<String>, Er
         let sent = blocking(netns, "arp", DEADLINE, move || announce(&wanted)).await?;
         sent.map_err(|cause| Error::Announce { by, cause })?;
     }
-    let new = new.iter().map(|ip| format!("answer for {ip}"));
-    Ok(new.chain(gone.iter().map(|ip| format!("answer for {ip} no more"))).collect())
+    let new = new.iter().map(|ip| format!("added load balancer address {ip}"));
+    Ok(new.chain(gone.iter().map(|ip| format!("removed load balancer address {ip}"))).collect())
 }
 
 /// Removes the device with all its addresses.
@@ -129,7 +128,7 @@ pub async fn remove_all(netns: &Netns) -> Result<(), Error> {
 
 fn announce(held: &HeldAddresses) -> io::Result<()> {
     let Some((link, mac)) = link_of(held.by)? else {
-        let text = "no link with a hardware address has it";
+        let text = "no interface with a MAC address has this IP address";
         return Err(io::Error::new(ErrorKind::AddrNotAvailable, text));
     };
     let family = AddressFamily::Packet;
@@ -156,7 +155,7 @@ fn link_of(address: Ipv4Addr) -> io::Result<Option<(LinkAddr, [u8; 6])>> {
     Ok(link.and_then(|link| Some((*link, link.addr().filter(|mac| *mac != [0; 6])?))))
 }
 
-/// The health checks that are served, by port. They end when dropped.
+/// The health check servers, by port. They stop when dropped.
 #[derive(Debug, Default)]
 pub struct HealthPorts(BTreeMap<u16, HealthServer>);
 
@@ -173,7 +172,7 @@ impl Drop for HealthServer {
 }
 
 impl HealthPorts {
-    /// Serves only these checks; returns a sentence for each port that another program uses.
+    /// Serves only these checks; returns a message for each port that another process uses.
     pub async fn serve(
         &mut self,
         netns: &Netns,
@@ -194,7 +193,9 @@ impl HealthPorts {
                     self.0.insert(port, HealthServer { check, task });
                 }
                 Err(cause) => {
-                    problems.push(format!("health check of {name} at port {port}: {cause}"));
+                    problems.push(format!(
+                        "cannot serve the health check of {name} on port {port}: {cause}"
+                    ));
                 }
             }
         }
@@ -204,7 +205,7 @@ impl HealthPorts {
 
 async fn listen(netns: &Netns, port: u16) -> io::Result<tokio::net::TcpListener> {
     let bind = move || {
-        // Connections by IPv4 come to the addresses of IPv6, too; some kernels have no IPv6.
+        // An IPv6 socket also accepts IPv4 connections; some kernels have no IPv6.
         let all: [IpAddr; 2] = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
         let listener = TcpListener::bind(&all.map(|ip| SocketAddr::new(ip, port))[..])?;
         listener.set_nonblocking(true)?;

@@ -1,4 +1,4 @@
-//! The bridge of the pods: which commands of `ip` make it, or make it right again.
+//! The pod bridge: the `ip` commands that create or repair it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,10 +7,10 @@ use serde::Deserialize;
 
 use super::Network;
 
-/// The size of packets when no link has the node's address.
+/// The MTU when no link has the node's address.
 const MTU: u32 = 1500;
 
-/// The begin of the names of the pods' ports on the bridge.
+/// The name prefix of the pods' ports on the bridge.
 const PORT: &str = "pod";
 
 /// One network interface of the node, in the output of `ip -j -d addr`.
@@ -32,7 +32,7 @@ struct Address {
     prefixlen: u8,
     /// `global`, `link`, `host`
     scope: String,
-    /// Whether the address changes after some hours, for the sake of privacy.
+    /// Whether this is a temporary privacy address, which changes after a few hours.
     temporary: bool,
     /// Whether new connections should not use the address any more.
     deprecated: bool,
@@ -84,24 +84,25 @@ fn pod_of(port: &str) -> Option<Ipv4Addr> {
     u32::from_str_radix(digits, 16).ok().map(Ipv4Addr::from)
 }
 
-/// The hardware address for an address of the pod network. It follows from the address, so that
-/// neighbours that remember an earlier pod, or the bridge before it was made again, still reach it.
+/// The hardware address for an address of the pod network. It is derived from the address, so that
+/// neighbor entries cached for an earlier pod, or for the bridge before it was recreated, stay
+/// valid.
 pub(super) fn hardware(ip: Ipv4Addr) -> String {
     let [a, b, c, d] = ip.octets();
     format!("02:42:{a:02x}:{b:02x}:{c:02x}:{d:02x}")
 }
 
-/// The largest packet on the link with the node's own address. Larger packets of pods would be lost
-/// on the way to other machines.
+/// The MTU of the link with the node's own address. Larger pod packets would be lost on the way to
+/// other hosts.
 pub(super) fn mtu(links: &[Link], node: IpAddr) -> u32 {
     let node = node.to_string();
     let has_address = |link: &&Link| link.addr_info.iter().any(|address| address.local == node);
-    // The loopback interface takes packets of 64 KiB, which no other link does.
+    // The loopback interface has an MTU of 64 KiB, unlike any other link.
     let is_real = |link: &&Link| !link.flags.iter().any(|flag| flag == "LOOPBACK");
     links.iter().filter(is_real).find(has_address).map_or(MTU, |link| link.mtu)
 }
 
-/// The lasting IPv6 address on the link with the node's own address.
+/// The stable IPv6 address on the link with the node's own address.
 pub(super) fn ipv6_beside(links: &[Link], node: IpAddr) -> Option<Ipv6Addr> {
     let node = node.to_string();
     let link = links.iter().find(|link| link.addr_info.iter().any(|a| a.local == node))?;
@@ -144,26 +145,29 @@ pub(super) fn repairs(links: &[Link], want: &Network) -> Vec<Repair> {
         None => {
             let hardware = hardware(gateway);
             let link = format!("link add {name} address {hardware} mtu {mtu} type bridge");
-            add(format!("made the bridge {name} ({pods})"), &[link, address, up, filtered]);
+            add(format!("created bridge {name} ({pods})"), &[link, address, up, filtered]);
         }
         Some(bridge) => {
             if let Some((other, other_prefix)) = other_address(bridge, want) {
                 let range = Cidr::around(other, other_prefix);
                 let removed = format!("addr del {other}/{other_prefix} dev {name}");
-                add(format!("{name} has {pods} instead of {range}"), &[removed, address]);
+                add(
+                    format!("changed the range of {name} to {pods} (was {range})"),
+                    &[removed, address],
+                );
             } else if bridge.addr_info.iter().all(|a| a.local != gateway.to_string()) {
-                add(format!("gave {name} its address {gateway}"), &[address]);
+                add(format!("assigned {name} the address {gateway}"), &[address]);
             }
             if bridge.mtu != mtu {
-                let text = format!("{name} takes packets of {mtu} bytes, as the node's link does");
+                let text = format!("set the MTU of {name} to {mtu} to match the node's interface");
                 add(text, &[format!("link set dev {name} mtu {mtu}")]);
             }
             if !bridge.flags.iter().any(|flag| flag == "UP") {
-                add(format!("switched {name} on"), &[up]);
+                add(format!("brought {name} up"), &[up]);
             }
             if bridge.linkinfo.info_data.nf_call_iptables == Some(0) {
                 let text = format!(
-                    "switched iptables on for {name}, so that services answer pods of the same node"
+                    "enabled iptables for {name} so that Services work between pods on the same node"
                 );
                 add(text, &[filtered]);
             }
@@ -174,13 +178,13 @@ pub(super) fn repairs(links: &[Link], want: &Network) -> Vec<Repair> {
         let gateway = range.gateway();
         let has = |a: &Address| a.local.parse() == Ok(gateway);
         if !bridge.is_some_and(|bridge| bridge.addr_info.iter().any(has)) {
-            // Nobody else has the address, so the kernel need not look for others.
+            // The address is unique, so duplicate address detection is unnecessary.
             let line = format!("addr replace {gateway}/{} dev {name} nodad", range.prefix());
-            add(format!("gave {name} its address {gateway}"), &[line]);
+            add(format!("assigned {name} the address {gateway}"), &[line]);
         }
         if bridge.is_none_or(|b| b.linkinfo.info_data.nf_call_ip6tables != Some(1)) {
             let line = format!("link set dev {name} type bridge nf_call_ip6tables 1");
-            add(format!("switched ip6tables on for {name}"), &[line]);
+            add(format!("enabled ip6tables for {name}"), &[line]);
         }
     }
     for link in links {
@@ -189,11 +193,10 @@ pub(super) fn repairs(links: &[Link], want: &Network) -> Vec<Repair> {
         let is_lost = link.master.is_empty() && pod_of(port).is_some_and(|ip| pods.contains(ip));
         if is_lost {
             let lines = [format!("link set dev {port} master {name}"), hairpin];
-            add(format!("connected {port} to {name} again"), &lines);
+            add(format!("reattached {port} to {name}"), &lines);
         } else if link.master == *name && link.linkinfo.info_slave_data.hairpin == Some(false) {
             let text = format!(
-                "switched hairpin on for {port} of {name}, so that a pod reaches itself through \
-                 its service"
+                "enabled hairpin mode for {port} on {name} so that a pod can reach itself through its Service"
             );
             add(text, &[hairpin]);
         }

@@ -10,14 +10,15 @@ use agent_core::network::rules::{Family, StaleFlow, UdpFronts, stale_entries};
 
 use crate::command::{CommandError, Netns, blocking, run};
 
-/// Longest time for one call; a table of 262,144 entries is listed in a second.
+/// Maximum time for one call; a table of 262,144 entries is listed in a second.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Most flows that are deleted in one run, at 3 ms each. Only the deletion of a large service has
-/// more; the others expire after `nf_conntrack_udp_timeout_stream` (120 s).
+/// Maximum number of flows that are deleted in one run, at 3 ms each. Only the deletion of a large
+/// service has more; the others expire after `nf_conntrack_udp_timeout_stream` (120 s).
 const FLOWS_MAX: usize = 1_000;
 
-/// From this share of its limit on, a table counts as full. At the limit, entries come and go.
+/// A table is considered full at this percentage of its limit, because the count fluctuates at the
+/// limit.
 const FULL_PERCENT: u64 = 95;
 
 /// How many connections the kernel tracks. At its limit, it drops the packets of new ones.
@@ -25,12 +26,12 @@ const FULL_PERCENT: u64 = 95;
 pub struct TableSize {
     /// The number of tracked connections.
     pub entries: u64,
-    /// The most that there may be; 0 for any number.
+    /// The maximum number; 0 means unlimited.
     pub limit: u64,
 }
 
 impl TableSize {
-    /// That of this thread's network namespace; `None` while the kernel tracks nothing.
+    /// Reads the size for this thread's network namespace; `None` while the kernel tracks nothing.
     pub fn read() -> Option<Self> {
         let number = |name: &str| {
             let path = format!("/proc/sys/net/netfilter/nf_conntrack_{name}");
@@ -48,7 +49,7 @@ pub async fn limit_if_full(netns: &Netns) -> Result<Option<u64>, CommandError> {
     Ok(size.filter(is_full).map(|size| size.limit))
 }
 
-/// The connection tracking of one network namespace, for one family of addresses.
+/// The connection tracking of one network namespace, for one address family.
 #[derive(Debug)]
 pub struct Conntrack {
     netns: Netns,
@@ -88,11 +89,11 @@ impl Conntrack {
         self.drop_flows(&stale_entries(&listing, now)).await
     }
 
-    /// The problem for users: the tool is not installed.
+    /// The user-facing problem if the tool is not installed.
     pub fn problem(&self) -> Option<&'static str> {
         self.missing.then_some(
-            "conntrack is not installed: UDP clients may send to pods that are gone for up to 2 \
-             minutes; install the package conntrack",
+            "conntrack is not installed: UDP clients may keep sending to deleted pods for up to 2 minutes; \
+             install the conntrack package",
         )
     }
 
@@ -124,7 +125,7 @@ fn is_missing(cause: &CommandError) -> bool {
     }
 }
 
-/// The family in conntrack's words.
+/// conntrack's name for the family.
 fn word(family: Family) -> &'static str {
     match family {
         Family::Ipv4 => "ipv4",

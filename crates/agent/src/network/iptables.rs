@@ -1,8 +1,8 @@
 //! Writes the rules of `agent_core::network::rules` into the kernel.
 //!
 //! In: a [`Ruleset`] for IPv4 or for IPv6. Out: the chains in the kernel. The `iptables` crate
-//! places the jumps from built-in chains one by one. The chains themselves are written by one
-//! `iptables-restore --noflush`, after the first time only those that changed. Called by
+//! inserts the jumps from built-in chains one by one. The chains themselves are written by one
+//! `iptables-restore --noflush`; after the first load, only changed chains are written. Called by
 //! `agent::network::proxy`. This module only decides which chains to write.
 
 use std::{
@@ -19,18 +19,18 @@ use sha2::{Digest, Sha256};
 
 use crate::command::{CommandError, Netns, blocking, run};
 
-/// Longest time for one load. The first load of 5,000 services takes 1.5 s on the nft variant; the
+/// Maximum time for one load. The first load of 5,000 services takes 1.5 s on the nft variant; the
 /// limit is much higher for a busy host, or one that is slow with many chains.
 const RESTORE_DEADLINE: Duration = Duration::from_secs(120);
 
-/// Longest time for one query or one jump rule.
-const QUESTION_DEADLINE: Duration = Duration::from_secs(20);
+/// Maximum time for one query or one jump rule.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Seconds to wait for the lock that all users of the legacy variant share, as in kube-proxy.
 const LOCK_WAIT_SECONDS: &str = "5";
 
-/// Most attempts at a load while another program holds the lock; after that the caller's back-off
-/// decides.
+/// Maximum number of load attempts while another process holds the lock; after that the caller's
+/// back-off applies.
 const LOCK_TRIES: usize = 3;
 
 /// Up to this number of rules, each check reads all tables (some 10 ms). With more rules, a check
@@ -38,7 +38,7 @@ const LOCK_TRIES: usize = 3;
 /// services takes most of a second.
 const RULES_READ_WHOLE_MAX: usize = 2_000;
 
-/// Chains of single services that one check of a large rule set reads, at 5 ms each.
+/// The number of per-Service chains that one check of a large rule set reads, at 5 ms each.
 const CHAINS_PER_CHECK: usize = 16;
 
 /// An error of iptables; the earlier rules stay unless the text says otherwise.
@@ -47,11 +47,11 @@ pub enum Error {
     /// The tool is missing, hangs or fails.
     #[error(transparent)]
     Command(#[from] CommandError),
-    /// Another program holds the lock of iptables; a later attempt may succeed.
-    #[error("another program holds the lock of iptables")]
+    /// Another process holds the iptables lock; a later attempt may succeed.
+    #[error("another process holds the iptables lock")]
     Locked,
-    /// iptables refused a line of a load; its table is unchanged.
-    #[error("{program} refused line {number}, {line:?}: {stderr}")]
+    /// iptables rejected a line of a load; its table is unchanged.
+    #[error("{program} rejected line {number}, {line:?}: {stderr}")]
     Line {
         /// The program, such as `iptables-restore`.
         program: String,
@@ -63,7 +63,7 @@ pub enum Error {
         stderr: String,
     },
     /// A jump rule could not be read or placed.
-    #[error("jump in {table} {chain}: {message}")]
+    #[error("jump rule in {table} {chain}: {message}")]
     Jump {
         /// The table.
         table: Table,
@@ -102,7 +102,7 @@ fn names(family: Family) -> Names {
     }
 }
 
-/// The iptables of one network namespace, for one family of addresses.
+/// The iptables of one network namespace, for one address family.
 pub struct Iptables {
     netns: Netns,
     family: Family,
@@ -118,11 +118,11 @@ pub struct Iptables {
     /// A hash of each chain as the kernel printed it after the last write.
     shown: BTreeMap<ChainKey, [u8; 32]>,
     /// The lock of the thread that works on jumps: there is never more than one such thread, even
-    /// if it hangs on the lock of iptables.
+    /// if it hangs on the iptables lock.
     jumping: Arc<Mutex<()>>,
     /// The chain at which the next check of a large rule set continues.
     next_chain: Option<ChainKey>,
-    /// The check of a large rule set that is under way.
+    /// The check of a large rule set that is in progress.
     sample: Option<Sample>,
 }
 
@@ -136,12 +136,12 @@ impl Iptables {
     /// Detects the variant of the host. An error when the command for the family is not installed.
     pub async fn open(netns: Netns, family: Family) -> Result<Self, Error> {
         let Names { command, nft, legacy } = names(family);
-        let version = run(&netns, command, &["-V"], "", QUESTION_DEADLINE).await?;
+        let version = run(&netns, command, &["-V"], "", QUERY_TIMEOUT).await?;
         let (backend, variant) = match version.contains("nf_tables") {
             true => (Backend::Nft, nft),
             false => (Backend::Legacy, legacy),
         };
-        let named = run(&netns, variant, &["-V"], "", QUESTION_DEADLINE).await.is_ok();
+        let named = run(&netns, variant, &["-V"], "", QUERY_TIMEOUT).await.is_ok();
         Ok(Self {
             netns,
             family,
@@ -209,16 +209,16 @@ impl Iptables {
 
     async fn save(&self, table: Table) -> Result<String, Error> {
         let (program, args) = (self.program("-save"), ["-t", table.as_str()]);
-        Ok(run(&self.netns, &program, &args, "", QUESTION_DEADLINE).await?)
+        Ok(run(&self.netns, &program, &args, "", QUERY_TIMEOUT).await?)
     }
 
-    /// The filter table with the kernel's counts.
+    /// The filter table with the kernel's counters.
     pub async fn counts(&self) -> Result<String, Error> {
         let (program, args) = (self.program("-save"), ["-c", "-t", Table::Filter.as_str()]);
-        Ok(run(&self.netns, &program, &args, "", QUESTION_DEADLINE).await?)
+        Ok(run(&self.netns, &program, &args, "", QUERY_TIMEOUT).await?)
     }
 
-    /// Loads a text; tries again a few times while another program holds the lock.
+    /// Loads rules from text; retries a few times while another process holds the lock.
     pub(crate) async fn restore(&self, text: &str) -> Result<(), Error> {
         let program = self.program("-restore");
         let args = ["--noflush", "-w", LOCK_WAIT_SECONDS];
@@ -232,7 +232,7 @@ impl Iptables {
         Err(Error::Locked)
     }
 
-    /// Repairs rules that another program has changed. Returns a sentence for each repair.
+    /// Repairs rules that another process has changed. Returns a message for each repair.
     pub async fn check(&mut self) -> Result<Vec<String>, Error> {
         let Some(written) = self.written.clone() else { return Ok(vec![]) };
         while self.read_ahead().await? {}
@@ -254,7 +254,10 @@ impl Iptables {
             self.restore(&text).await?;
             let names: Vec<_> =
                 damaged.iter().map(|(table, chain)| format!("{table} {chain}")).collect();
-            done.push(format!("restored rules that were changed by hand: {}", names.join(", ")));
+            done.push(format!(
+                "restored rules that were modified externally: {}",
+                names.join(", ")
+            ));
         }
         done.extend(self.place_jumps().await?);
         Ok(done)
@@ -282,7 +285,7 @@ impl Iptables {
     }
 
     /// Reads one chain for the next [`check`](Self::check) of a large rule set, so that the caller
-    /// can write changes between two of them. Returns whether there was one left.
+    /// can write changes between two reads. Returns whether a chain was left to read.
     pub async fn read_ahead(&mut self) -> Result<bool, Error> {
         let Some(written) = self.written.clone() else { return Ok(false) };
         if self.sample.is_none() && written.rule_count() > RULES_READ_WHOLE_MAX {
@@ -300,7 +303,7 @@ impl Iptables {
         Ok(true)
     }
 
-    /// The fixed chains, and the next ones of single Services.
+    /// The fixed chains, and the next per-Service chains.
     fn next_sample(&mut self, written: &Ruleset) -> Sample {
         let fixed = FIXED_CHAINS.map(|(table, chain)| (table, chain.into()));
         let own = |key: &&ChainKey| !FIXED_CHAINS.contains(&(key.0, key.1.as_str()));
@@ -316,7 +319,7 @@ impl Iptables {
     /// The rules of a chain in the kernel; `None` when the chain is missing.
     async fn read_chain(&self, (table, chain): &ChainKey) -> Result<Option<Vec<String>>, Error> {
         let args = ["-w", LOCK_WAIT_SECONDS, "-t", table.as_str(), "-S", chain.as_str()];
-        let text = match run(&self.netns, &self.program(""), &args, "", QUESTION_DEADLINE).await {
+        let text = match run(&self.netns, &self.program(""), &args, "", QUERY_TIMEOUT).await {
             Err(CommandError::Failed { stderr, .. }) if is_missing_chain(&stderr) => {
                 return Ok(None);
             }
@@ -341,8 +344,8 @@ impl Iptables {
         same
     }
 
-    /// Moves the jumps to the head of their chains where needed. Returns a sentence for each
-    /// changed chain.
+    /// Moves the jumps to the head of their chains where needed. Returns a message for each changed
+    /// chain.
     async fn place_jumps(&self) -> Result<Vec<String>, Error> {
         let (jumping, family, name) = (self.jumping.clone(), self.family, self.name);
         let work = move || {
@@ -356,12 +359,12 @@ impl Iptables {
         self.on_jumps(work).await
     }
 
-    /// Does some work on jumps, whose calls wait for the lock of iptables without a limit.
+    /// Runs work on jump rules; its calls wait indefinitely for the iptables lock.
     async fn on_jumps<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        match blocking(&self.netns, "iptables", QUESTION_DEADLINE, work).await {
+        match blocking(&self.netns, "iptables", QUERY_TIMEOUT, work).await {
             Err(CommandError::TimedOut { .. }) if self.backend == Backend::Legacy => {
                 Err(Error::Locked)
             }
@@ -388,7 +391,7 @@ impl Iptables {
 pub async fn remove(netns: &Netns, family: Family) -> Result<(), Error> {
     // Without a table's name, this lists the tables that exist and creates none.
     let save = format!("{}-save", names(family).command);
-    let saved = match run(netns, &save, &[], "", QUESTION_DEADLINE).await {
+    let saved = match run(netns, &save, &[], "", QUERY_TIMEOUT).await {
         Err(CommandError::Missing(_) | CommandError::Failed { .. }) => return Ok(()),
         saved => saved?,
     };
@@ -398,7 +401,7 @@ pub async fn remove(netns: &Netns, family: Family) -> Result<(), Error> {
     Iptables::open(netns.clone(), family).await?.remove_all().await
 }
 
-/// Adds to an error the line that iptables-restore refused.
+/// Adds to an error the line that iptables-restore rejected.
 fn explain(cause: CommandError, program: String, text: &str) -> Error {
     let CommandError::Failed { stderr, .. } = &cause else { return Error::Command(cause) };
     let digits = |rest: &str| -> String { rest.chars().take_while(char::is_ascii_digit).collect() };
@@ -464,7 +467,7 @@ fn place_all(handle: &IPTables) -> Result<Vec<String>, Error> {
         for (i, _) in there.iter().enumerate().rev().filter(|(_, r)| is_jump_of_ours(table, r)) {
             delete_at(handle, table, chain, old + i).map_err(fail)?;
         }
-        done.push(format!("placed our jumps at the head of {table} {chain}"));
+        done.push(format!("inserted the agent's jump rules at the top of {table} {chain}"));
     }
     Ok(done)
 }
@@ -509,14 +512,14 @@ fn delete_at(
     Err(String::from_utf8_lossy(&output.stderr).trim().into())
 }
 
-/// Whether a printed rule jumps to a chain of the agent.
+/// Whether a printed rule jumps to one of the agent's chains.
 fn is_jump_of_ours(table: Table, rule: &str) -> bool {
     let target = rule.rsplit_once("-j ").map_or("", |(_, target)| target);
     JUMPS.iter().any(|jump| jump.table == table && jump.to == target)
 }
 
 /// Whether `iptables -S CHAIN` failed because the chain or its table does not exist. Some releases
-/// of iptables-nft call a missing chain incompatible.
+/// of iptables-nft report a missing chain as incompatible.
 fn is_missing_chain(stderr: &str) -> bool {
     let messages = ["No chain/target/match by that name", "is incompatible", "does not exist"];
     messages.iter().any(|message| stderr.contains(message))

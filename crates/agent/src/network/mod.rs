@@ -1,7 +1,7 @@
 //! The network of a node's pods, and the host settings that it needs to carry traffic.
 //!
 //! In: the wanted bridge. Out: the bridge, the pods' connections to it, the settings in the kernel,
-//! and a sentence for each change. The bridge belongs to the agent, not to the container engine.
+//! and a message for each change. The bridge belongs to the agent, not to the container engine.
 //! Called before pods start, when a pod starts, and by the loop of [`proxy`].
 
 pub mod balancer;
@@ -31,7 +31,7 @@ use model::Cidr;
 use self::bridge::{Link, Repair};
 use super::command::{CommandError, Netns, blocking, run};
 
-/// Longest time for one call to Docker or the kernel; creating a network takes 33 to 151 ms.
+/// Maximum time for one call to Docker or the kernel; creating a network takes 33 to 151 ms.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
 /// The network of the pods.
@@ -43,14 +43,14 @@ pub struct Network {
     pub pods: Cidr,
     /// The range of the IPv6 addresses of all pods of the cluster; `None` without such addresses.
     pub ipv6: Option<Cidr<Ipv6Addr>>,
-    /// The node's own address; pods send no larger packets than its link takes.
+    /// The node's own address; its link determines the pods' MTU.
     pub node: IpAddr,
 }
 
-/// The reason why the network does not exist, or a pod is not connected to it.
+/// An error while creating the network or connecting a pod to it.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The container engine refused or could not be reached.
+    /// The container engine rejected the request or was unreachable.
     #[error("{what}")]
     Engine {
         /// The request that failed.
@@ -59,16 +59,16 @@ pub enum Error {
         #[source]
         cause: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// Docker did not answer.
-    #[error("{what}: Docker did not answer within {DEADLINE:?}")]
+    /// Docker did not respond.
+    #[error("{what}: Docker did not respond within {DEADLINE:?}")]
     TimedOut {
-        /// The request that got no answer.
+        /// The request that got no response.
         what: String,
     },
-    /// The bridge has another range, and pods that use it.
+    /// The bridge has a different range and is in use by pods.
     #[error(
-        "the pod network {bridge} has range {found} instead of {wanted} and {pods} pods; remove \
-         these, then it will be made anew"
+        "the pod network {bridge} has range {found} instead of {wanted} and is in use by {pods} pods; remove them \
+         so that it can be recreated"
     )]
     InUse {
         /// The name of the bridge.
@@ -80,18 +80,18 @@ pub enum Error {
         /// The number of pods in the network.
         pods: usize,
     },
-    /// The sandbox ended, or still has the node's network.
+    /// The sandbox exited, or is still in the node's network namespace.
     #[error(
-        "the pod's sandbox could not make a network of its own; does a security module of this node \
-         forbid it?"
+        "the pod sandbox could not create its network namespace; check whether a security module on this node \
+         denies it"
     )]
     NoNamespace,
-    /// The kernel refused a setting of the pod.
+    /// The kernel rejected a setting of the pod.
     #[error("cannot set sysctl {name} to {value:?}: {cause}")]
     Sysctl {
         /// The name of the setting.
         name: String,
-        /// The value that the pod asks for.
+        /// The value that the pod requests.
         value: String,
         /// The kernel's error.
         cause: io::Error,
@@ -100,7 +100,7 @@ pub enum Error {
     #[error(transparent)]
     Command(#[from] CommandError),
     /// `ip -j` printed something unexpected.
-    #[error("ip -j addr: {0}; iproute2 4.18 or newer is needed")]
+    #[error("ip -j addr: {0}; iproute2 4.18 or newer is required")]
     Json(#[from] serde_json::Error),
 }
 
@@ -124,8 +124,8 @@ pub(crate) async fn ensure_bridge(netns: &Netns, want: &Network) -> Result<Vec<S
     Ok(changes)
 }
 
-/// Puts the bridge into a zone of firewalld that accepts everything, if firewalld runs: its default
-/// zone refuses the pods' traffic. Docker has such a zone for its own bridges. Returns a problem.
+/// If firewalld is running, adds the bridge to a zone that accepts everything, because the default
+/// zone rejects pod traffic. Docker has such a zone for its own bridges. Returns a problem, if any.
 async fn open_firewalld(netns: &Netns, bridge: &str) -> Option<String> {
     let change = format!("--change-interface={bridge}");
     for zone in ["--zone=docker", "--zone=trusted"] {
@@ -138,7 +138,7 @@ async fn open_firewalld(netns: &Netns, bridge: &str) -> Option<String> {
             {
                 return None;
             }
-            Err(cause) => return Some(format!("firewalld may refuse the pods' traffic: {cause}")),
+            Err(cause) => return Some(format!("firewalld may block pod traffic: {cause}")),
         }
     }
     None
@@ -152,13 +152,13 @@ pub(crate) async fn remove_bridge(netns: &Netns, bridge: &str) -> Result<(), Err
     }
 }
 
-/// The largest packet that pods may send.
+/// The MTU for pods.
 pub(crate) async fn mtu(netns: &Netns, want: &Network) -> Result<u32, Error> {
     Ok(bridge::mtu(&links(netns).await?, want.node))
 }
 
-/// The IPv6 address by which other machines know the node, if it has one: on the same link as its
-/// own address.
+/// The IPv6 address at which other hosts reach the node, if it has one: on the same link as its own
+/// address.
 pub(crate) async fn ipv6_of_node(netns: &Netns, node: IpAddr) -> Result<Option<Ipv6Addr>, Error> {
     Ok(bridge::ipv6_beside(&links(netns).await?, node))
 }
@@ -176,22 +176,22 @@ struct Setting {
 }
 
 const SETTINGS: [Setting; 2] = [
-    Setting { path: "/proc/sys/net/ipv4/ip_forward", why: "pods reach other nodes" },
+    Setting { path: "/proc/sys/net/ipv4/ip_forward", why: "pods can reach other nodes" },
     Setting {
         path: "/proc/sys/net/ipv4/conf/all/route_localnet",
-        why: "node ports answer on 127.0.0.1",
+        why: "node ports are reachable on 127.0.0.1",
     },
 ];
 
 /// The setting that sends the packets of all bridges through iptables.
 const FILTER_ALL: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 
-/// Lets the node forward IPv6 packets. It could then lose its own default route, because a router
-/// takes none from other routers, so links that take one are told to go on with it.
+/// Enables IPv6 forwarding. The node could then lose its default route, because a router ignores
+/// router advertisements, so links that accept them are configured to keep doing so.
 fn forward_ipv6(checked: &mut HostCheck) {
     const FORWARDING: Setting = Setting {
         path: "/proc/sys/net/ipv6/conf/all/forwarding",
-        why: "pods reach other nodes over IPv6",
+        why: "pods can reach other nodes over IPv6",
     };
     if fs::read_to_string(FORWARDING.path).is_ok_and(|value| value.trim() == "1") {
         return;
@@ -205,7 +205,7 @@ fn forward_ipv6(checked: &mut HostCheck) {
                 .changed
                 .push(format!("set {} to 2, so that the node keeps its routes", path.display())),
             Some(Err(cause)) => {
-                let text = format!("{} must be 2: {cause}; IPv6 stays off", path.display());
+                let text = format!("{} must be 2: {cause}; IPv6 remains disabled", path.display());
                 return checked.problems.push(text);
             }
         }
@@ -216,16 +216,15 @@ fn forward_ipv6(checked: &mut HostCheck) {
 /// The result of [`ensure_host`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostCheck {
-    /// A sentence for each changed setting.
+    /// A message for each changed setting.
     pub changed: Vec<String>,
-    /// A sentence for each setting that could not be changed.
+    /// A message for each setting that could not be changed.
     pub problems: Vec<String>,
 }
 
-/// Checks the bridge and the host settings that the pod network needs, and corrects them:
-/// forwarding, node ports on 127.0.0.1, iptables for the packets of the bridge, its address and the
-/// size of its packets, and the ports of the pods with hairpin on each. A bridge that is gone is
-/// made again.
+/// Checks and corrects the bridge and the host settings that the pod network needs: forwarding,
+/// node ports on 127.0.0.1, iptables for bridged packets, the bridge's address and MTU, and the
+/// pods' ports with hairpin mode on each. A deleted bridge is recreated.
 pub async fn ensure_host(netns: &Netns, want: &Network) -> Result<HostCheck, Error> {
     load_filter(netns).await?;
     let has_ipv6 = want.ipv6.is_some();
@@ -236,8 +235,7 @@ pub async fn ensure_host(netns: &Netns, want: &Network) -> Result<HostCheck, Err
             forward_ipv6(&mut checked);
         }
         if !Path::new(FILTER_ALL).exists() {
-            let text = "the kernel's module br_netfilter is missing, so services do not answer pods \
-                        of the same node";
+            let text = "kernel module br_netfilter is missing, so Services do not work between pods on the same node";
             checked.problems.push(text.to_owned());
         }
         checked
@@ -247,9 +245,10 @@ pub async fn ensure_host(netns: &Netns, want: &Network) -> Result<HostCheck, Err
     for Repair { text, lines } in bridge::repairs(&links, want) {
         match run(netns, "ip", &["-batch", "-"], &lines.join("\n"), DEADLINE).await {
             Ok(_) => checked.changed.push(text),
-            // The pod may have ended meanwhile; a port that stays is found again at the next check.
+            // The pod may have terminated meanwhile; a port that still exists is found again at the
+            // next check.
             Err(CommandError::Failed { stderr, .. }) if stderr.contains("Cannot find device") => {}
-            Err(cause) => checked.problems.push(format!("{text}: {cause}")),
+            Err(cause) => checked.problems.push(format!("bridge repair failed ({text}): {cause}")),
         }
     }
     if !bridge::exists(&links, want) {
@@ -258,9 +257,9 @@ pub async fn ensure_host(netns: &Netns, want: &Network) -> Result<HostCheck, Err
     Ok(checked)
 }
 
-/// Loads the kernel's module that can send the packets of a bridge through iptables. It starts with
-/// this switched on for all bridges, which would cut off virtual machines on other bridges, so it
-/// is switched off again; the pods' bridge has a switch of its own.
+/// Loads the kernel module that sends bridged packets through iptables. It starts enabled for all
+/// bridges, which would cut off virtual machines on other bridges, so it is disabled again; the pod
+/// bridge has its own setting.
 async fn load_filter(netns: &Netns) -> Result<(), Error> {
     let path = Path::new(FILTER_ALL);
     if path.exists() {

@@ -1,8 +1,8 @@
-//! Finds out by which path packets of pods reach each other node.
+//! Determines the path over which pod traffic reaches each other node.
 //!
 //! In: the other nodes and the device of the direct path to each of them. Out: the path to use and
-//! the nodes that do not answer, as `agent_core::network::paths` decides. Called by
-//! `agent::network::proxy`. The same sockets answer the probes of the other nodes.
+//! the unreachable nodes, as `agent_core::network::paths` decides. Called by
+//! `agent::network::proxy`. The same sockets respond to the other nodes' probes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,16 +27,16 @@ use tokio::{
 use super::{encryption, tunnel};
 use crate::command::{Netns, blocking};
 
-/// Longest time for opening a socket.
+/// Maximum time for opening a socket.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// Most answers that wait to be read; more are lost, as on a network.
-const ANSWERS_MAX: usize = 1_024;
+/// Maximum number of responses that wait to be read; more are lost, as on a network.
+const RESPONSES_MAX: usize = 1_024;
 
 /// The nodes to probe.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Targets {
-    /// The path to use to each node where it works, by its pod range.
+    /// The preferred path to each node, used if it works, by pod range.
     pub preferred: BTreeMap<Cidr, Path>,
     /// The path in use to each node, by its pod range.
     pub used: BTreeMap<Cidr, Path>,
@@ -71,7 +71,7 @@ pub struct Prober {
 
 impl Prober {
     /// Starts without nodes. `gateway` is the first address of this node's pod range, from which
-    /// the probes are sent: only a path that carries addresses of pods carries them.
+    /// the probes are sent, so they only pass over a path that carries pod addresses.
     pub fn start(netns: Netns, gateway: Ipv4Addr) -> Self {
         let (targets, wanted) = watch::channel(Targets::default());
         let (tell, summary) = watch::channel(Summary::default());
@@ -85,7 +85,7 @@ impl Prober {
         self.targets.send_replace(targets);
     }
 
-    /// The present results, and all later ones.
+    /// The current results, and all later ones.
     pub fn summary(&self) -> watch::Receiver<Summary> {
         self.summary.clone()
     }
@@ -104,7 +104,7 @@ async fn run(
 ) {
     let epoch = Instant::now();
     let now = || Timestamp(i64::try_from(epoch.elapsed().as_millis()).unwrap_or(i64::MAX));
-    let (answers, mut answered) = mpsc::channel(ANSWERS_MAX);
+    let (answers, mut answered) = mpsc::channel(RESPONSES_MAX);
     let mut paths = Paths::new(rand::random());
     loop {
         let wake_at = paths.wake_at().and_then(|at| u64::try_from(at.0).ok());
@@ -135,7 +135,7 @@ async fn run(
     }
 }
 
-/// One socket for each device: its packets leave by this device only, whatever the routes say.
+/// One socket per device: its packets leave only through that device, regardless of the routes.
 struct Ports {
     netns: Netns,
     gateway: Ipv4Addr,
@@ -155,7 +155,7 @@ impl Drop for Port {
 
 impl Ports {
     async fn open_all(&mut self, devices: BTreeSet<&str>, answers: &mpsc::Sender<Vec<u8>>) {
-        // A reader ends when its device is gone.
+        // A reader stops when its device is deleted.
         self.open
             .retain(|name, port| devices.contains(name.as_str()) && !port.reader.is_finished());
         for device in devices {
@@ -179,32 +179,33 @@ impl Ports {
         let open = move || {
             let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
             let socket = socket(AddressFamily::Inet, SockType::Datagram, flags, None)?;
-            // Before the address: sockets of two devices may have the same one.
+            // Bind to the device before the address: sockets of two devices may have the same
+            // address.
             setsockopt(&socket, BindToDevice, &device.into())?;
             bind(socket.as_raw_fd(), &SockaddrIn::from(at))?;
             Ok::<_, io::Error>(UdpSocket::from(socket))
         };
-        let opened = blocking(&self.netns, "open a socket", DEADLINE, open).await;
+        let opened = blocking(&self.netns, "socket setup", DEADLINE, open).await;
         tokio::net::UdpSocket::from_std(opened.map_err(io::Error::other)??)
     }
 
     async fn send(&self, probe: &Probe, device: Option<&str>) {
         let Some(port) = device.and_then(|device| self.open.get(device)) else { return };
         let to = SocketAddrV4::new(probe.range.gateway(), PROBE_PORT);
-        // A probe that cannot be sent counts as lost, as it gets no answer.
+        // A probe that cannot be sent counts as lost, as it gets no response.
         if let Err(error) = port.socket.send_to(&probe.packet, to).await {
             tracing::debug!(event = "probe not sent", %to, %error);
         }
     }
 }
 
-/// Answers the questions of other nodes, and passes their answers on.
+/// Responds to probes from other nodes, and forwards their responses.
 async fn read(socket: Arc<tokio::net::UdpSocket>, answers: mpsc::Sender<Vec<u8>>) {
     let mut buffer = [0; PROBE_BYTES + 1];
     loop {
         let (length, from) = match socket.recv_from(&mut buffer).await {
             Ok(read) => read,
-            Err(error) if is_refusal(&error) => continue,
+            Err(error) if is_icmp_error(&error) => continue,
             Err(error) => return tracing::debug!(event = "probes end", %error),
         };
         let packet = &buffer[..length];
@@ -218,8 +219,8 @@ async fn read(socket: Arc<tokio::net::UdpSocket>, answers: mpsc::Sender<Vec<u8>>
     }
 }
 
-/// Whether the error is a message of the network about an earlier packet.
-fn is_refusal(error: &io::Error) -> bool {
+/// Whether the error was reported by the network for an earlier packet.
+fn is_icmp_error(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
     matches!(error.kind(), ConnectionRefused | HostUnreachable | NetworkUnreachable)
 }

@@ -24,7 +24,7 @@ use crate::command::{CommandError, Netns, run};
 /// `/etc/iproute2/rt_protos`).
 const PROTOCOL: &str = "77";
 
-/// Longest time one call of `ip` may take; 5,000 routes take a second.
+/// Maximum time one call of `ip` may take; 5,000 routes take a second.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// The reason why the routes could not be read.
@@ -34,7 +34,7 @@ pub enum Error {
     #[error(transparent)]
     Command(#[from] CommandError),
     /// The output of `ip -j` is not a list of routes.
-    #[error("ip -j route: {0}; iproute2 4.18 or newer is needed")]
+    #[error("ip -j route: {0}; iproute2 4.18 or newer is required")]
     Json(#[from] serde_json::Error),
 }
 
@@ -45,7 +45,7 @@ struct RouteLine {
     kind: Option<String>,
     dst: String,
     gateway: Option<String>,
-    /// The next hop of another family than the destination.
+    /// A next hop in a different address family than the destination.
     via: Option<OtherHop>,
     dev: Option<String>,
     #[serde(default)]
@@ -114,13 +114,13 @@ impl KernelRoutes {
     }
 }
 
-/// The metric of rank 0. For IPv6, the kernel takes the metric 0 for an absent one.
+/// The metric of rank 0. For IPv6, the kernel treats metric 0 as unset.
 fn lowest_metric(range: Cidr<IpAddr>) -> u32 {
     u32::from(range.base().is_ipv6())
 }
 
-/// The next hop for IPv6 packets that take the tunnel to the node with this pod range: an address
-/// of the link itself, whose hardware address [`tunnel`] sets.
+/// The next hop for IPv6 packets tunneled to the node with this pod range: a link-local address,
+/// whose hardware address [`tunnel`] sets.
 pub(crate) fn tunnel_hop(base: Ipv4Addr) -> Ipv6Addr {
     const LINK: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0);
     Cidr::around(LINK, 64).embed(base)
@@ -147,8 +147,8 @@ impl RouteLine {
     }
 }
 
-/// Changes the agent's routes to `want`. Returns a sentence for each change, and one for each route
-/// in use that the kernel refused, for example because the next hop is not on a common link. The
+/// Changes the agent's routes to `want`. Returns a message for each change, and one for each route
+/// in use that the kernel rejected, for example because the next hop is not on a common link. The
 /// other routes are still set.
 pub async fn sync(netns: &Netns, want: &Routes) -> Result<SyncResult, Error> {
     let found = read(netns).await?;
@@ -170,13 +170,15 @@ pub async fn sync(netns: &Netns, want: &Routes) -> Result<SyncResult, Error> {
     let refused = missing
         .iter()
         .filter(|change| is_used(change))
-        .map(|change| format!("could not {}: {why} (nodes must share a link)", say(change)))
+        .map(|change| {
+            format!("cannot {}: {why} (nodes must be on the same layer 2 network)", say(change))
+        })
         .collect();
     Ok(SyncResult { made: made.map(say).collect(), refused, found })
 }
 
 /// Whether the entry of a change is the path in use. The other path is there for probes; the kernel
-/// may refuse it.
+/// may reject it.
 fn is_used(change: &Change) -> bool {
     let (Change::Replace(entry, _) | Change::Delete(entry)) = change;
     entry.rank == 0
@@ -185,9 +187,9 @@ fn is_used(change: &Change) -> bool {
 /// The changes of [`sync`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SyncResult {
-    /// A sentence for each change.
+    /// A message for each change.
     pub made: Vec<String>,
-    /// A sentence for each route that the kernel refused.
+    /// A message for each route that the kernel rejected.
     pub refused: Vec<String>,
     /// The routes afterwards.
     pub found: KernelRoutes,
@@ -206,8 +208,8 @@ fn line(change: &Change) -> String {
                     format!("{range} via inet6 {node}")
                 }
                 (Hop::Via(node), _) => format!("{range} via {node}"),
-                // The neighbours behind the tunnel have no address on a common link. The next hop
-                // is the first address of their pod range, which no pod has.
+                // The neighbors behind the tunnel have no address on a common link. The next hop is
+                // the first address of their pod range, which no pod has.
                 (Hop::Tunnel, IpAddr::V4(base)) => {
                     format!("{range} via {base} dev {} onlink", tunnel::DEVICE)
                 }
@@ -236,8 +238,8 @@ fn say(change: &Change) -> String {
         Change::Replace(Entry { range, .. }, hop) => match hop {
             Hop::Via(node) => format!("route {range} via {node}"),
             Hop::Tunnel => format!("route {range} through the tunnel"),
-            Hop::Encrypted(_) => format!("route {range} encrypted"),
-            Hop::Nowhere => format!("refuse packets for {range}"),
+            Hop::Encrypted(_) => format!("route {range} through WireGuard"),
+            Hop::Nowhere => format!("reject packets for {range}"),
         },
         Change::Delete(Entry { range, .. }) => format!("remove the route to {range}"),
     }

@@ -1,11 +1,11 @@
-//! The VXLAN device that carries packets of pods where the network between nodes drops them.
+//! The VXLAN device that carries pod traffic where the network between nodes drops it.
 //!
 //! In: the node's address and pod range, and the other nodes. Out: the device, and for each other
 //! node its hardware address and the address to send to. Called by `agent::network::proxy`; the
-//! routes of `agent::network::routes` decide which packets take the device.
+//! routes of `agent::network::routes` decide which packets use the device.
 //!
-//! The hardware address of each node's device follows from its pod range, so nodes need not tell
-//! each other.
+//! The hardware address of each node's device is derived from its pod range, so nodes need not
+//! exchange it.
 
 use std::{
     collections::BTreeSet,
@@ -23,17 +23,17 @@ use crate::command::{CommandError, Netns, blocking, in_sys, run};
 /// The name of the device.
 pub const DEVICE: &str = "podvx0";
 
-/// The number that separates this tunnel from others on the same port.
+/// The VXLAN network identifier, which separates this tunnel from others on the same port.
 const NETWORK_ID: u32 = 1;
 
 /// The bytes that the tunnel adds to each packet between nodes with IPv4 addresses; IPv6 takes
 /// [`IPV6_BYTES`] more.
 const HEADER_BYTES: u32 = 50;
 
-/// The difference of the headers of IPv6 and IPv4.
+/// The size difference between the IPv6 and IPv4 headers.
 pub(crate) const IPV6_BYTES: u32 = 20;
 
-/// Longest time for one command.
+/// Maximum time for one command.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// The reason why there is no tunnel.
@@ -44,23 +44,23 @@ pub enum Error {
     Command(#[from] CommandError),
     /// The kernel has no VXLAN.
     #[error(
-        "this kernel has no VXLAN (module `vxlan`), so nodes on other networks are not reached"
+        "this kernel does not support VXLAN (module `vxlan`), so nodes on other networks are unreachable"
     )]
     Unsupported,
     /// No link of the node has its address.
-    #[error("no link of this machine has the node's address {0}; set `address` in agent.yaml")]
+    #[error("no interface on this host has the node address {0}; set `address` in agent.yaml")]
     NoLink(IpAddr),
-    /// The output of a tool is not what its documentation says.
-    #[error("ip -j: {0}; iproute2 4.18 or newer is needed")]
+    /// A tool's output does not match its documentation.
+    #[error("ip -j: {0}; iproute2 4.18 or newer is required")]
     Json(#[from] serde_json::Error),
 }
 
 /// The changes of [`Tunnel::sync`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SyncResult {
-    /// Whether the device is a new one.
+    /// Whether the device was created.
     pub made: bool,
-    /// A sentence for each change.
+    /// A message for each change.
     pub changes: Vec<String>,
 }
 
@@ -124,7 +124,7 @@ struct Vxlan {
 }
 
 impl Tunnel {
-    /// Makes the device if it is missing or different, and sets the addresses of the other nodes.
+    /// Creates the device if it is missing or differs, and sets the addresses of the other nodes.
     pub async fn sync(&self, netns: &Netns, peers: &Peers) -> Result<SyncResult, Error> {
         let (links, below) = links(netns, self.node).await?;
         let mut synced = SyncResult::default();
@@ -132,25 +132,29 @@ impl Tunnel {
             remove(netns).await?;
             self.make(netns, &below.ifname).await?;
             synced.made = true;
-            synced.changes.push(format!("made the tunnel {DEVICE} on {}", below.ifname));
+            synced.changes.push(format!("created tunnel {DEVICE} on {}", below.ifname));
             if let Err(error) = in_sys(netns, DEADLINE, || steering::turn_on(DEVICE)).await {
                 synced.changes.push(format!(
-                    "{DEVICE} works, but slower: no receive packet steering ({error}); it needs a \
-                     writable /sys and a kernel with CONFIG_RPS"
+                    "{DEVICE} runs with reduced throughput: cannot enable receive packet steering ({error}); it \
+                     requires a writable /sys and a kernel with CONFIG_RPS"
                 ));
             }
         }
         if !below.has_ipv4() {
             self.add_address(netns, &below.ifname).await?;
-            synced.changes.push(format!("gave {} the address {}", below.ifname, self.gateway()));
+            synced.changes.push(format!(
+                "assigned {} the address {}",
+                below.ifname,
+                self.gateway()
+            ));
         }
         synced.changes.extend(self.sync_peers(netns, peers).await?);
         Ok(synced)
     }
 
-    /// Gives the node's link the address that pods know the node by. On a link without an IPv4
-    /// address, the kernel drops all packets of pods whose answers would take the tunnel, whatever
-    /// `rp_filter` says.
+    /// Assigns the node's link the address at which pods reach the node. On a link without an IPv4
+    /// address, the kernel drops all pod packets whose replies would use the tunnel, regardless of
+    /// `rp_filter`.
     async fn add_address(&self, netns: &Netns, below: &str) -> Result<(), Error> {
         let address = format!("{}/32", self.gateway());
         run(netns, "ip", &["address", "replace", &address, "dev", below], "", DEADLINE).await?;
@@ -230,7 +234,7 @@ impl Tunnel {
             run(netns, "bridge", &["-batch", "-"], &batch, DEADLINE).await?;
         }
         let new = want.difference(&has);
-        Ok(new.map(|(_, node)| format!("the tunnel leads to the node at {node}")).collect())
+        Ok(new.map(|(_, node)| format!("added tunnel peer {node}")).collect())
     }
 }
 
@@ -246,9 +250,9 @@ struct Forward {
     dst: Option<String>,
 }
 
-/// Lets packets of a node arrive by each of these devices, whichever this node uses to answer: some
-/// hosts drop packets that arrive on another device than the one that leads to their sender
-/// (`rp_filter`). Returns a sentence for each change.
+/// Accepts a node's packets on each of these devices, whichever one this node uses for replies:
+/// some hosts drop packets that arrive on a different device than the route to their sender
+/// (`rp_filter`). Returns a message for each change.
 pub async fn take_both_paths(netns: &Netns, devices: BTreeSet<&str>) -> Result<Vec<String>, Error> {
     let devices: Vec<String> = devices.into_iter().map(str::to_owned).collect();
     let loosen = move || {
@@ -262,13 +266,13 @@ pub async fn take_both_paths(netns: &Netns, devices: BTreeSet<&str>) -> Result<V
         let strict = devices.iter().map(|device| read(device)).filter(|(_, v)| is_strict(*v));
         let loosened = strict.filter(|(path, _)| std::fs::write(path, "2").is_ok());
         loosened
-            .map(|(path, _)| format!("set {path} to 2, so that pods are reached by both paths"))
+            .map(|(path, _)| format!("set {path} to 2, so that pods are reachable over both paths"))
             .collect()
     };
     Ok(blocking(netns, "sysctl", DEADLINE, loosen).await?)
 }
 
-/// The links of the node, and apart from them the one that has the node's own address.
+/// The node's links and, separately, the one that has the node's own address.
 pub(crate) async fn links(netns: &Netns, node: IpAddr) -> Result<(Vec<Link>, Link), Error> {
     let mut links: Vec<Link> = read(netns, "ip", &["-d", "-j", "address", "show"]).await?;
     let below = links.iter().position(|link| link.has(node)).ok_or(Error::NoLink(node))?;
@@ -289,7 +293,7 @@ pub(crate) async fn remove_link(netns: &Netns, name: &str) -> Result<(), Error> 
     }
 }
 
-/// The lines that lead from one set of entries to another; removals come first.
+/// The commands that turn one set of entries into another; removals come first.
 fn changes<T: Ord>(
     has: &BTreeSet<T>,
     want: &BTreeSet<T>,

@@ -22,21 +22,21 @@ use tokio::time::{Instant, sleep};
 use super::{DEADLINE, Error, Network, bridge};
 use crate::command::{CommandError, Netns, blocking, run};
 
-/// Longest time that the sandbox needs for its own network namespace after Docker has started it.
+/// Maximum time that the sandbox needs for its own network namespace after Docker has started it.
 const UNSHARE: Duration = Duration::from_secs(10);
 
 /// The time between two checks of the sandbox's namespace.
 const POLL: Duration = Duration::from_millis(1);
 
-/// The settings that Docker makes for containers on a bridge: programs without privileges may open
-/// every port and send pings.
+/// The settings that Docker applies to containers on a bridge: unprivileged processes can bind any
+/// port and send pings.
 const SYSCTLS: [(&str, &str); 2] =
     [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", "0 2147483647")];
 
-/// For a pod without an IPv6 address: only the loopback interface has addresses of IPv6.
+/// For a pod without an IPv6 address: only the loopback interface has IPv6 addresses.
 const WITHOUT_IPV6: [(&str, &str); 1] = [("net.ipv6.conf.default.disable_ipv6", "1")];
 
-/// For a pod with an IPv6 address: its neighbours cannot give it routes or further addresses.
+/// For a pod with an IPv6 address: its neighbors cannot give it routes or further addresses.
 const WITH_IPV6: [(&str, &str); 3] = [
     ("net.ipv6.conf.default.disable_ipv6", "0"),
     ("net.ipv6.conf.default.accept_ra", "0"),
@@ -52,7 +52,7 @@ pub(crate) struct VethConfig {
     pub(crate) ip: Ipv4Addr,
     /// The pod's IPv6 address, if it has one.
     pub(crate) ip6: Option<Ipv6Addr>,
-    /// The kernel settings of the pod; only those of the network (`net.`) are made here.
+    /// The pod's sysctls; only network sysctls (`net.`) are applied here.
     pub(crate) sysctls: BTreeMap<String, String>,
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn is_of_network(sysctl: &str) -> bool {
     sysctl.starts_with("net.") || sysctl.starts_with("net/")
 }
 
-/// The node's interfaces that are on; `None` when the kernel does not list them.
+/// The node's interfaces that are up; `None` when the kernel does not list them.
 pub(crate) struct Interfaces(Option<BTreeSet<String>>);
 
 impl Interfaces {
@@ -83,7 +83,7 @@ pub(crate) fn port(pod: Ipv4Addr) -> String {
     bridge::port(pod)
 }
 
-/// Connects a pod to the bridge, after its sandbox has made its network namespace. `host` is the
+/// Connects a pod to the bridge, after its sandbox has created its network namespace. `host` is the
 /// namespace of the bridge. An older veth pair for the same address is removed.
 pub(crate) async fn connect(
     host: &Netns,
@@ -114,7 +114,7 @@ pub(crate) async fn connect(
     let lay = || run(&inner, "ip", &["-batch", "-"], &lines, DEADLINE);
     match lay().await {
         Err(CommandError::Failed { stderr, .. }) if stderr.contains("File exists") => {
-            // An agent that was killed made it, or a pod that ended just now had it.
+            // It was left by a killed agent, or by a pod that just terminated.
             disconnect(host, ip).await?;
             lay().await?;
         }
@@ -137,8 +137,8 @@ pub(crate) async fn disconnect(host: &Netns, ip: Ipv4Addr) -> Result<(), Error> 
     }
 }
 
-/// Waits until the sandbox has a network namespace of its own. Its program gives up all
-/// capabilities after it has made the namespace, so a process without capabilities has it.
+/// Waits until the sandbox has its own network namespace. Its process drops all capabilities after
+/// creating the namespace, so a process without capabilities has one.
 async fn own_namespace(process: i64) -> Result<PathBuf, Error> {
     let until = Instant::now() + UNSHARE;
     loop {
@@ -155,7 +155,7 @@ async fn own_namespace(process: i64) -> Result<PathBuf, Error> {
     }
 }
 
-/// Makes the settings of the pod's network, in its namespace.
+/// Applies the pod's network sysctls in its namespace.
 fn set(sysctls: &BTreeMap<String, String>, has_ipv6: bool) -> Result<(), Error> {
     let of_ipv6 = if has_ipv6 { &WITH_IPV6[..] } else { &WITHOUT_IPV6 };
     for (name, value) in SYSCTLS.iter().chain(of_ipv6) {

@@ -9,8 +9,8 @@ use hyper::{HeaderMap, Request, StatusCode, body::Bytes, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpStream;
 
-/// Most bytes of an answer: a message has a prefix of five bytes and a content of two.
-const ANSWER_BYTES_MAX: usize = 1 << 10;
+/// Maximum size in bytes of a response: a message has a prefix of five bytes and a content of two.
+const RESPONSE_BYTES_MAX: usize = 1 << 10;
 
 /// The length of the prefix of each message: one byte for compression, four for the length.
 const PREFIX: usize = 5;
@@ -21,8 +21,7 @@ const STATUSES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNO
 /// The gRPC status that has a message of its own.
 const UNIMPLEMENTED: &str = "12";
 
-/// Checks that the server reports `service` as serving; an error gives the reason in the kubelet's
-/// words.
+/// Checks that the server reports `service` as serving; errors use the kubelet's wording.
 pub(crate) async fn check(stream: TcpStream, service: &str) -> Result<(), String> {
     let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(failed)?;
@@ -39,7 +38,7 @@ pub(crate) async fn check(stream: TcpStream, service: &str) -> Result<(), String
         if head.status != StatusCode::OK {
             return Err(failed(format!("HTTP status {}", head.status)));
         }
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(failed)?;
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(failed)?;
         let trailers = body.trailers().cloned().unwrap_or_default();
         health(&head.headers, &trailers, &body.to_bytes())
     };
@@ -70,8 +69,8 @@ fn question(service: &str) -> Vec<u8> {
     [&[0][..], &length, &message].concat()
 }
 
-/// Reads the health from an answer. The gRPC status is in the trailers, or in the head when there
-/// is not a body.
+/// Reads the health from a response. The gRPC status is in the trailers, or in the headers when
+/// there is no body.
 fn health(head: &HeaderMap, trailers: &HeaderMap, body: &[u8]) -> Result<(), String> {
     let text = |name: &str| {
         let value = trailers.get(name).or_else(|| head.get(name));

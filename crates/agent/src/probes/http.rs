@@ -10,8 +10,8 @@ use tokio::net::TcpStream;
 
 use super::grpc;
 
-/// Most bytes of an answer that a failure's message contains (10 KiB, as in the kubelet).
-pub const ANSWER_BYTES_MAX: usize = 10 << 10;
+/// Maximum number of response bytes in a failure message (10 KiB, as in the kubelet).
+pub const RESPONSE_BYTES_MAX: usize = 10 << 10;
 
 /// Runs an HTTP or TCP action against a pod's address, or a sleep, within `timeout`.
 pub async fn act(action: &Action, ip: Option<IpAddr>, timeout: Duration) -> Outcome {
@@ -21,7 +21,9 @@ pub async fn act(action: &Action, ip: Option<IpAddr>, timeout: Duration) -> Outc
             return Outcome::Success;
         }
         Action::Unsupported(why) => return Outcome::Failure(why.clone()),
-        Action::Exec(_) => return Outcome::Failure("a command needs its container".to_owned()),
+        Action::Exec(_) => {
+            return Outcome::Failure("an exec action requires a container".to_owned());
+        }
         Action::Tcp { host, port } => tokio::time::timeout(timeout, tcp(host, ip, *port)).await,
         Action::Grpc { port, service } => {
             tokio::time::timeout(timeout, grpc_check(ip, *port, service)).await
@@ -42,7 +44,7 @@ fn target(host: &Option<String>, ip: Option<IpAddr>) -> Result<String, String> {
     match (host, ip) {
         (Some(host), _) => Ok(host.clone()),
         (None, Some(ip)) => Ok(ip.to_string()),
-        (None, None) => Err("the pod has no address".to_owned()),
+        (None, None) => Err("the pod has no IP address".to_owned()),
     }
 }
 
@@ -96,7 +98,7 @@ async fn http(
     }
 }
 
-/// Sends the request, reads the whole answer, and returns its status. Redirects are not followed,
+/// Sends the request, reads the whole response, and returns its status. Redirects are not followed,
 /// and count as success, as in Kubernetes for redirects to another host.
 async fn send<S>(stream: S, request: Request<Empty<Bytes>>) -> Result<u16, String>
 where
@@ -108,8 +110,8 @@ where
     let exchange = async {
         let answer = sender.send_request(request).await.map_err(|e| e.to_string())?;
         let status = answer.status().as_u16();
-        // Only the status counts, so a longer body is cut off without an error.
-        let _body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
+        // Only the status matters, so a longer body is truncated without an error.
+        let _body = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect().await;
         Ok(status)
     };
     // The connection must be polled for the exchange to make progress; the exchange notices the end
@@ -131,7 +133,7 @@ mod tests {
 
     use super::*;
 
-    /// A server that reads a request and answers with `answer`; it never answers when `answer` is
+    /// A server that reads a request and responds with `answer`; it never responds when `answer` is
     /// empty.
     async fn server(answer: &'static str) -> u16 {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -190,6 +192,6 @@ mod tests {
         let why = check(Action::Tcp { host: None, port }, 60_000).await.unwrap_err();
         assert!(why.starts_with(&format!("dial tcp 127.0.0.1:{port}: ")), "{why}");
         let none = act(&get(port), None, Duration::from_secs(60)).await;
-        assert_eq!(none, Outcome::Failure("the pod has no address".to_owned()));
+        assert_eq!(none, Outcome::Failure("the pod has no IP address".to_owned()));
     }
 }

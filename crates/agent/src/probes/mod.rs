@@ -21,7 +21,7 @@ pub(crate) async fn run(
     timeout: Duration,
 ) -> Outcome {
     let Action::Exec(command) = action else { return http::act(action, ip, timeout).await };
-    match engine.exec_sync(container, command, timeout, http::ANSWER_BYTES_MAX).await {
+    match engine.exec_sync(container, command, timeout, http::RESPONSE_BYTES_MAX).await {
         Ok(ExecResult::Exited { code: Some(0), .. }) => Outcome::Success,
         Ok(ExecResult::Exited { output, .. }) => {
             Outcome::Failure(String::from_utf8_lossy(&output).trim_end().to_owned())

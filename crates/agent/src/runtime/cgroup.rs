@@ -1,7 +1,7 @@
-//! The cgroup of a pod that has limits for all its containers together (`spec.resources`).
+//! The cgroup of a pod with pod-level limits (`spec.resources`).
 //!
-//! The engine creates the containers' own cgroups in it. Who manages cgroups, the engine itself or
-//! systemd, is the engine's setting, and decides how the pod's group is named and limited.
+//! The engine creates the containers' own cgroups in it. The engine's cgroup driver (the engine
+//! itself or systemd) decides how the pod's cgroup is named and limited.
 
 use std::{
     fs, io,
@@ -13,41 +13,41 @@ use agent_core::pod::resources::{CPU_PERIOD_US, Limits};
 
 use crate::command::{CommandError, Netns, run};
 
-/// Where the kernel shows cgroups.
+/// The cgroup mount point.
 const ROOT: &str = "/sys/fs/cgroup";
 
-/// The group above those of the pods.
+/// The parent of the pods' cgroups.
 const PARENT: &str = "mainstay";
 
-/// Where systemd keeps the limits of slices until the machine restarts.
+/// Where systemd keeps the limits of slices until the host restarts.
 const SLICES: &str = "/run/systemd/system.control";
 
-/// Longest time for one call of `systemctl`.
+/// Maximum time for one call of `systemctl`.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Who manages the cgroups of an engine's containers.
+/// The cgroup driver of an engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Manager {
-    /// The engine makes directories in the kernel's file system (`cgroupfs`).
+    /// The engine creates directories in the kernel's file system (`cgroupfs`).
     #[default]
     Engine,
-    /// The engine asks systemd for a scope in a slice.
+    /// The engine requests a scope in a slice from systemd.
     Systemd,
 }
 
 /// The reason why a pod has no cgroup with its limits.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// The kernel refused a group or a limit.
-    #[error("cannot limit the pod as a whole: {path}: {cause}")]
+    /// The kernel rejected a group or a limit.
+    #[error("cannot set pod-level resource limits: {path}: {cause}")]
     Kernel {
         /// The file.
         path: String,
         /// The kernel's error.
         cause: io::Error,
     },
-    /// systemd refused a limit.
-    #[error("cannot limit the pod as a whole: {0}")]
+    /// systemd rejected a limit.
+    #[error("cannot set pod-level resource limits: {0}")]
     Systemd(#[from] CommandError),
 }
 
@@ -61,12 +61,12 @@ impl Manager {
     pub(crate) fn group(self, uid: &str) -> String {
         match self {
             Self::Engine => format!("/{PARENT}/pod{uid}"),
-            // In the name of a slice, a hyphen stands before the name of an inner slice.
+            // In a slice name, a hyphen introduces a nested slice.
             Self::Systemd => format!("{PARENT}-pod{}.slice", uid.replace('-', "_")),
         }
     }
 
-    /// Makes the group of a pod with these limits, or updates them.
+    /// Creates a pod's cgroup with these limits, or updates them.
     pub(crate) async fn limit(self, uid: &str, limits: &Limits) -> Result<(), Error> {
         let group = self.group(uid);
         if self == Self::Engine {
@@ -79,7 +79,7 @@ impl Manager {
         Ok(())
     }
 
-    /// Removes the group of a pod whose containers are gone, if it has one.
+    /// Removes the group of a pod whose containers no longer exist, if it has one.
     pub(crate) async fn remove(self, uid: &str) {
         let group = self.group(uid);
         if self == Self::Engine {
@@ -93,7 +93,7 @@ impl Manager {
     }
 }
 
-/// Removes the groups of all pods, whoever manages them.
+/// Removes the cgroups of all pods, under either driver.
 pub(crate) async fn remove_all() {
     for root in hierarchies(Path::new(ROOT)) {
         let above = root.join(PARENT);
@@ -111,7 +111,7 @@ pub(crate) async fn remove_all() {
     }
 }
 
-/// Ends a slice and forgets its limits.
+/// Stops a slice and resets its limits.
 async fn remove_slice(slice: &str) {
     for subcommand in ["stop", "revert"] {
         if let Err(error) =
@@ -140,7 +140,7 @@ fn weight(shares: i64) -> i64 {
     1 + (shares.max(2) - 2) * 9_999 / 262_142
 }
 
-/// The directories that hold groups: one for each controller in version 1, one in all in version 2.
+/// The cgroup hierarchies: one per controller in version 1, a single one in version 2.
 fn hierarchies(root: &Path) -> Vec<PathBuf> {
     if root.join("cgroup.controllers").exists() {
         return vec![root.to_owned()];

@@ -15,9 +15,9 @@ use super::engine::{LogOptions, StreamService};
 /// are kept of them, as with Kubernetes' `FallbackToLogsOnError`.
 const TAIL_LINES: u64 = 80;
 const TAIL_BYTES_MAX: usize = 2048;
-/// Most containers whose last log lines are cached (2 MiB); a full cache is emptied.
+/// Maximum number of containers whose last log lines are cached (2 MiB); a full cache is emptied.
 const TAILS_MAX: usize = 1024;
-/// Longest wait for one log: a stuck container must not delay the others for long.
+/// Maximum wait for one log: a stuck container must not delay the others for long.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A cache of the last log lines by container id; they never change. Cheap to clone.

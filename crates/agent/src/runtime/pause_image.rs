@@ -14,10 +14,10 @@ use sha2::{Digest, Sha256};
 /// The name of the sandbox image. Its last part changes with the content.
 pub const SANDBOX: &str = "mainstay.io/sandbox:2";
 
-/// The name of the sandbox image of older agents, whose sandboxes run on.
+/// The name of the sandbox image of older agents, whose sandboxes keep running.
 pub const OLD_SANDBOX: &str = "mainstay.io/sandbox:1";
 
-/// The argument with which the sandbox's program makes a network namespace.
+/// The argument that makes the sandbox process create a network namespace.
 pub const OWN_NETWORK: &str = "own-network";
 
 /// The position-independent code and data of the pause program; the entry point is the first byte.
@@ -37,8 +37,7 @@ pub struct File<'a> {
     pub bytes: &'a [u8],
 }
 
-/// Returns the sandbox image for this machine as a docker-archive; its id is the same on every
-/// node.
+/// Returns the sandbox image for this host as a docker-archive; its id is the same on every node.
 pub fn sandbox() -> std::io::Result<Vec<u8>> {
     let file = File { path: "pause", mode: 0o755, bytes: &program() };
     archive(SANDBOX, &[file], &["/pause"])

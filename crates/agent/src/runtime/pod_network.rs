@@ -19,8 +19,8 @@ use crate::{
     },
 };
 
-/// Longest time for a connection to a port inside a pod; on the same machine the port accepts or
-/// refuses at once.
+/// Maximum time for a connection to a port inside a pod; on the same host the port accepts or
+/// refuses immediately.
 const CONNECT: Duration = Duration::from_secs(10);
 
 /// The pod network of a node. Cheap to clone.
@@ -119,7 +119,7 @@ pub(crate) async fn remove(
 pub(super) async fn dial(sandbox: &ContainerInfo, port: u16) -> Result<Wire, Error> {
     let pid = sandbox.pid;
     if pid <= 0 {
-        return Err(Error::NotFound("the pod's sandbox does not run".into()));
+        return Err(Error::NotFound("the pod sandbox is not running".into()));
     }
     let netns = Netns::at(format!("/proc/{pid}/ns/net"));
     let dial = move || {
@@ -141,7 +141,7 @@ pub(super) async fn dial(sandbox: &ContainerInfo, port: u16) -> Result<Wire, Err
     Ok(Box::new(ready().map_err(|e: std::io::Error| refused(e.to_string()))?))
 }
 
-/// The reason why a port does not answer, in Kubernetes' words.
+/// The reason why a connection to a port failed, in Kubernetes' wording.
 pub(crate) fn dial_error(error: &std::io::Error) -> String {
     match error.kind() {
         ErrorKind::ConnectionRefused => "connect: connection refused".to_owned(),

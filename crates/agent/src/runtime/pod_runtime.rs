@@ -34,9 +34,9 @@ use crate::{
 };
 
 /// The error for a pod with `hostUsers: false` when the engine has no user namespaces.
-const NO_OWN_USERS: &str = "hostUsers: false needs a Docker whose containers have users of their \
-                            own: set \"userns-remap\" in /etc/docker/daemon.json of this node";
-/// Most containers that are inspected at the same time.
+const NO_OWN_USERS: &str = "hostUsers: false requires Docker to run containers in a user namespace; set \"userns-remap\" in \
+     /etc/docker/daemon.json on this node";
+/// Maximum number of containers that are inspected at the same time.
 const CONCURRENT_INSPECTS: usize = 8;
 
 /// Runs the pods of one node with the container engine `E`. Cheap to clone.
@@ -163,14 +163,14 @@ impl<E: ContainerEngine> PodRuntime<E> {
     }
 
     /// Starts the sandbox and connects it to the pod network. Returns a warning when the node
-    /// refused a setting.
+    /// rejected a setting.
     pub async fn start_sandbox(
         &self,
         want: &Assignment,
         id: &str,
     ) -> Result<Option<String>, Error> {
         let warning = self.engine.start(id).await?;
-        // After a warning the sandbox is gone, and is created again.
+        // After a warning the sandbox no longer exists, and is created again.
         if warning.is_none()
             && let Some(sandbox) = self.find(id).await?
         {
@@ -255,7 +255,7 @@ impl<E: ContainerEngine> PodRuntime<E> {
     ) -> Result<Credential, Error> {
         match &self.servers {
             Some(servers) => servers.credential(want, need).await,
-            None => Err(Error::Refused("this node asks no server".to_owned())),
+            None => Err(Error::Refused("no servers are configured on this node".to_owned())),
         }
     }
 
@@ -264,7 +264,7 @@ impl<E: ContainerEngine> PodRuntime<E> {
         pod_network::dial(&self.engine.inspect(sandbox).await?, port).await
     }
 
-    /// Inspects a sandbox or container; `None` when it is gone.
+    /// Inspects a sandbox or container; `None` when it no longer exists.
     async fn find(&self, id: &str) -> Result<Option<ContainerInfo>, Error> {
         match self.engine.inspect(id).await {
             Ok(container) => Ok(Some(container)),

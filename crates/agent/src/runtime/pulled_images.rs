@@ -61,7 +61,7 @@ impl PulledImages {
         }
     }
 
-    /// Removes the record of an image that is gone.
+    /// Removes the record of an image that no longer exists.
     pub fn forget(&self, name: &str) -> io::Result<()> {
         self.change(|names| names.retain(|known, _| known != name))
     }

@@ -1,7 +1,8 @@
-//! Decides who may read the metrics of a node: servers, and users with the right in the cluster.
+//! Decides who is allowed to read a node's metrics: servers, and users with that permission in the
+//! cluster.
 //!
-//! As the kubelet does, the agent asks the servers for the user of a token and for the user's right
-//! to read this part of the node
+//! Like the kubelet, the agent asks the servers to authenticate a token and to authorize its user
+//! for this subresource of the node
 //! (kubernetes.io/docs/reference/access-authn-authz/kubelet-authn-authz).
 
 use std::{
@@ -26,29 +27,29 @@ use tokio::time::Instant;
 
 use crate::session::servers::Servers;
 
-/// The groups that may read all data of a node: servers and administrators.
+/// The groups that are allowed to read all of a node's data: servers and administrators.
 const GROUPS: [&str; 2] = ["mainstay:servers", "system:masters"];
 
-/// Time for which a permission is kept: so a scrape rarely needs the servers, and also works for a
+/// How long an allow decision is cached, so that a scrape rarely needs the servers and works for a
 /// while without them.
 const YES_KEPT: Duration = Duration::from_secs(120);
-/// Time for which a refusal is kept. It is short, so that a new right soon has an effect.
+/// How long a denial is cached. It is short, so that a new permission takes effect quickly.
 const NO_KEPT: Duration = Duration::from_secs(10);
-/// Most permissions and refusals that are kept; above this number, all are dropped.
-const ANSWERS_MAX: usize = 1024;
+/// Maximum number of cached decisions; above it, the cache is cleared.
+const RESPONSES_MAX: usize = 1024;
 
-/// Asks servers whether a caller may read data of the node. Cheap to clone.
+/// Asks servers whether a caller is allowed to read the node's data. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Readers {
     servers: Servers,
     node: NodeName,
-    /// The kept answers, by a hash of the caller and by the part of the node.
+    /// The cached decisions, by a hash of the caller and by node subresource.
     answers: Arc<Mutex<BTreeMap<Question, (Instant, Permission)>>>,
 }
 
 type Question = ([u8; 32], &'static str);
 
-/// The permission, or the status and the message of the refusal.
+/// Success, or the status and message of the denial.
 type Permission = Result<(), (StatusCode, String)>;
 
 impl Readers {
@@ -72,7 +73,7 @@ impl Readers {
         let permission =
             answer.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        if answers.len() >= ANSWERS_MAX {
+        if answers.len() >= RESPONSES_MAX {
             answers.clear();
         }
         answers.insert(key, (Instant::now(), permission.clone()));
@@ -99,7 +100,8 @@ impl Readers {
         let Some(user) = user else {
             return Ok(Err((StatusCode::UNAUTHORIZED, "Unauthorized".to_owned())));
         };
-        // A user with the right to use a node through a server may also read all its parts.
+        // A user with permission to proxy to a node through a server can also read all its
+        // subresources.
         let parts =
             if matches!(part, "metrics" | "stats") { vec![part] } else { vec![part, "proxy"] };
         for part in &parts {
@@ -119,7 +121,7 @@ pub(crate) fn is_server(peer: &Identity) -> bool {
     peer.groups.iter().any(|group| GROUPS.contains(&group.as_str()))
 }
 
-/// Passes requests of servers and permitted readers on.
+/// Lets requests from servers and authorized readers through.
 pub(crate) async fn readers_only(
     State(readers): State<Readers>,
     Extension(peer): Extension<Option<Identity>>,
@@ -141,7 +143,7 @@ fn token(headers: &HeaderMap) -> Option<&str> {
     Some(token.trim()).filter(|token| scheme.eq_ignore_ascii_case("bearer") && !token.is_empty())
 }
 
-/// The part of a node (`nodes/metrics`) that a path belongs to.
+/// The node subresource (`nodes/metrics`) that a path belongs to.
 fn part(path: &str) -> &'static str {
     match path.trim_start_matches('/').split('/').next() {
         Some("metrics") => "metrics",

@@ -1,5 +1,5 @@
-//! The agent's own TLS port: logs, streams and usage for servers, metrics for permitted readers,
-//! and the answers of a witness for other nodes.
+//! The agent's TLS port: logs, streams and usage for servers, metrics for authorized readers, and
+//! the witness endpoint for other nodes.
 
 pub(crate) mod authorization;
 pub mod streams;
@@ -46,7 +46,7 @@ use super::{
 /// Time that a peer may take for its handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
-/// Most connections at a time.
+/// Maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 256;
 
 /// The options of a log request; the names are the kubelet's.
@@ -106,8 +106,8 @@ pub(super) async fn run(
     }
 }
 
-/// The routes for any caller; `readers` checks the rights. `pages` are metrics, `volumes`
-/// the data of claims.
+/// The routes for any caller; `readers` checks permissions. `pages` serves metrics, `volumes`
+/// serves PVC data.
 pub(super) fn router<E: ContainerEngine>(
     pods: PodsHandle<E>,
     vitals: &Vitals,
@@ -163,7 +163,8 @@ async fn servers_only(
 ) -> Response {
     match peer.as_ref().is_some_and(is_server) {
         true => next.run(request).await,
-        false => (StatusCode::FORBIDDEN, "a node is asked through a server").into_response(),
+        false => (StatusCode::FORBIDDEN, "this endpoint is only accessible through a server")
+            .into_response(),
     }
 }
 

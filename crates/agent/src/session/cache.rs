@@ -36,12 +36,12 @@ struct File {
 pub struct StoredState {
     /// The desired state.
     pub known: DesiredState,
-    /// Whether the disk holds Secrets from an older agent: then the file must be written again.
+    /// Whether an older agent left Secrets on disk, in which case the file must be rewritten.
     pub has_secrets_on_disk: bool,
 }
 
 impl Cache {
-    /// The cache in an agent's folder and in a folder that a reboot clears.
+    /// The cache in an agent's directory and in a directory that a reboot clears.
     pub fn new(dir: &Path, memory: &Path) -> Self {
         Self { path: dir.join("desired.json"), secrets: memory.join("secrets.json") }
     }

@@ -1,5 +1,5 @@
-//! The session with the leader: connects to the servers in turn until the leader answers, and keeps
-//! the session open.
+//! The session with the leader: connects to the servers in turn until the leader responds, and
+//! keeps the session open.
 
 pub mod cache;
 pub(crate) mod saver;
@@ -23,16 +23,16 @@ const HEARTBEAT: Duration = Duration::from_secs(3);
 
 /// Time without a message after which the agent connects to another server; servers answer
 /// heartbeats.
-const SILENCE_MAX: Duration = Duration::from_secs(12);
+const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Longest time for a connection with its handshake.
+/// Maximum time for a connection with its handshake.
 const DIAL_MAX: Duration = Duration::from_secs(5);
 
 /// The first and the longest pause between two rounds of connection attempts.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
 
 /// What it means when a server closes the connection without a message.
-const REFUSED: &str = "the server refused the session; its log says why";
+const REFUSED: &str = "the server rejected the session; see the server's log for the reason";
 
 /// A message from the session to the agent.
 #[derive(Debug)]
@@ -110,8 +110,8 @@ impl From<io::Error> for SessionEnd {
     }
 }
 
-/// One session; returns the leader's address when the server does not lead. `open` is set once the
-/// server has taken the session.
+/// Runs one session; returns the leader's address if the server is not the leader. `open` is set
+/// once the server has accepted the session.
 async fn session(
     config: Arc<ClientConfig>,
     address: &str,
@@ -134,7 +134,7 @@ async fn session(
             tokio::select! {
                 message = messages.recv() => match message {
                     Some(ToAgent::Goodbye(leader)) => return Ok(Some(leader)),
-                    // The first message shows whether this server leads.
+                    // The first message shows whether this server is the leader.
                     Some(message) => {
                         if !std::mem::replace(open, true) {
                             tracing::info!(event = "session", server = address);
@@ -165,14 +165,14 @@ async fn session(
     }
 }
 
-/// Reads until the server is silent for too long. When the server closes the connection, this
-/// closes `messages`; the other half of the session then ends after the last message.
+/// Reads until the server has sent nothing for too long. When the server closes the connection,
+/// this closes `messages`; the other half of the session then ends after the last message.
 async fn listen<S: AsyncRead>(
     reader: &mut ReadHalf<S>,
     messages: mpsc::Sender<ToAgent>,
 ) -> io::Result<()> {
     loop {
-        let frame = timeout(SILENCE_MAX, read_frame::<ToAgent>(reader)).await;
+        let frame = timeout(INACTIVITY_TIMEOUT, read_frame::<ToAgent>(reader)).await;
         let frame = frame.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?;
         let Some(message) = frame? else { break };
         if messages.send(message).await.is_err() {
@@ -188,6 +188,6 @@ async fn write_within<S: AsyncWrite>(
     writer: &mut WriteHalf<S>,
     message: &ToServer,
 ) -> io::Result<()> {
-    let written = timeout(SILENCE_MAX, write_frame(writer, message)).await;
+    let written = timeout(INACTIVITY_TIMEOUT, write_frame(writer, message)).await;
     written.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }

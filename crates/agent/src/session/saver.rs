@@ -1,7 +1,8 @@
-//! Writes the desired state to the disk soon after it changes.
+//! Writes the desired state to disk soon after it changes.
 //!
-//! The file has all objects. A change of Services alone is written in the background, and the later
-//! the larger the file is: endpoints change all the time, and their rules must not wait for a disk.
+//! The file contains all objects. A change that affects only Services is written in the background,
+//! with a delay that grows with the file: endpoints change constantly, and their rules must not
+//! wait for a disk.
 
 use std::{future::pending, io, time::Duration};
 
@@ -36,13 +37,13 @@ impl Saver {
         Self { cache, due: None, is_awaited: false, writing: None }
     }
 
-    /// Notes any change.
+    /// Records any change.
     pub(crate) fn changed(&mut self) {
         self.is_awaited = true;
         self.write_within(SAVE_AFTER);
     }
 
-    /// Notes a change of Services or their endpoints alone.
+    /// Records a change that affects only Services or their endpoints.
     pub(crate) fn services_changed(&mut self, known: &DesiredState) {
         let count = u32::try_from(known.objects.count()).unwrap_or(u32::MAX);
         self.write_within(SAVE_AFTER.max(SAVE_AFTER_PER_OBJECT * count));
@@ -53,7 +54,7 @@ impl Saver {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
-    /// Waits until it is time to [`save`](Self::save). Nothing is lost when the caller gives up.
+    /// Waits until it is time to [`save`](Self::save). Cancel-safe.
     pub(crate) async fn due(&mut self) {
         self.written().await;
         match self.due {
@@ -74,7 +75,7 @@ impl Saver {
         }
     }
 
-    /// Waits for the end of the last write. One that failed is due again.
+    /// Waits for the last write to finish. A failed write becomes due again.
     pub(crate) async fn written(&mut self) {
         let Some(writing) = &mut self.writing else { return };
         let result = writing.await.unwrap_or_else(|panic| Err(panic.into()));

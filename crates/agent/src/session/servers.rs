@@ -10,16 +10,20 @@ use agent_core::{
 use hyper::{Method, Request, body::Bytes, header::CONTENT_TYPE};
 use k8s_openapi::api::authentication::v1::TokenRequest;
 use model::Timestamp;
-use pki::AskLimits;
+use pki::RequestLimits;
 use rustls::ClientConfig;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::pod_certificate::CertificateRequests;
 
-/// The limits for one answer; after them, the next server is asked. A token has about 1 KiB.
-const LIMITS: AskLimits =
-    AskLimits { connect: Duration::from_secs(5), answer: Duration::from_secs(10), bytes: 64 << 10 };
+/// The limits for one response; if they are exceeded, the next server is tried. A token is about 1
+/// KiB.
+const LIMITS: RequestLimits = RequestLimits {
+    connect: Duration::from_secs(5),
+    answer: Duration::from_secs(10),
+    bytes: 64 << 10,
+};
 
 /// The servers of the cluster, for requests by a node. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -52,7 +56,7 @@ impl Servers {
         }
     }
 
-    /// A token of a pod's service account, which ends with the pod
+    /// A token of a pod's service account, which is bound to the pod
     /// (kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-request-v1).
     async fn token(
         &self,
@@ -72,12 +76,12 @@ impl Servers {
                 },
             },
         });
-        let odd = |e: model::ReadError| Error::Refused(format!("the answer is not a token: {e}"));
+        let odd = |e: model::ReadError| Error::Refused(format!("invalid token response: {e}"));
         let answer: TokenRequest = model::read(&self.post(&path, &body).await?).map_err(odd)?;
         let status = answer.status.unwrap_or_default();
         let token = status.token.zip(status.expiration_timestamp);
         let (text, expires) =
-            token.ok_or_else(|| Error::Refused("the answer holds no token".to_owned()))?;
+            token.ok_or_else(|| Error::Refused("the response contains no token".to_owned()))?;
         Ok(Credential { text, expires: Timestamp::from(&expires), renew_at: None })
     }
 
@@ -90,7 +94,7 @@ impl Servers {
         Ok(known.then(|| answer["status"]["user"].take()))
     }
 
-    /// Whether a user may get a part of a node (`nodes/metrics`).
+    /// Whether a user is allowed to get a node subresource (`nodes/metrics`).
     pub async fn may_get(&self, user: &Value, node: &str, part: &str) -> Result<bool, Error> {
         let path = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
         let answer = self.post(path, &access_review(user, node, part)).await?;
@@ -106,10 +110,10 @@ impl Servers {
         self.request(Method::POST, path, body.to_string().into()).await
     }
 
-    /// The first answer of a server; a refusal is an answer too.
+    /// The first response from a server, even if it is a rejection.
     async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<Value, Error> {
         let addresses = self.addresses.borrow().clone();
-        let mut last = "no server is known".to_owned();
+        let mut last = "no known servers".to_owned();
         for address in &addresses {
             let tls = self.tls.borrow().clone();
             let request = Request::builder().method(method.clone()).uri(path);
@@ -125,23 +129,23 @@ impl Servers {
                     let message = value["message"].as_str().unwrap_or(status.as_str());
                     return Err(Error::Refused(message.to_owned()));
                 }
-                Ok((status, _)) => last = format!("{address} answers {status}"),
+                Ok((status, _)) => last = format!("{address} responded with {status}"),
                 Err(error) => last = format!("{address}: {error}"),
             }
         }
-        // This is not an error of the machine, so the known state of the machine stays valid.
+        // This is not an error of the host, so the known state of the host stays valid.
         Err(Error::Refused(last))
     }
 }
 
-/// The request about a token.
+/// The TokenReview for a token.
 fn token_review(token: &str) -> Value {
     json!({
         "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": { "token": token },
     })
 }
 
-/// The request about the rights of a user.
+/// The access review for a user.
 fn access_review(user: &Value, node: &str, part: &str) -> Value {
     json!({
         "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview",

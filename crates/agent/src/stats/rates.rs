@@ -1,8 +1,8 @@
-//! The present use of CPU and memory by the node and its containers, for `kubectl top`: CPU time
+//! The current CPU and memory usage of the node and its containers, for `kubectl top`: CPU time
 //! between two samples.
 //!
-//! In: [`Vitals`] and the kernel's own counts. Out: [`NodeUsage`], for a server that asks. No loop
-//! takes samples, as with metrics: the first caller after a pause waits for two samples.
+//! In: [`Vitals`] and the kernel's counters. Out: [`NodeUsage`], at a server's request. As with
+//! metrics, there is no sampling loop: the first caller after an idle period waits for two samples.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,20 +15,20 @@ use tokio::{
 use super::usage::{Usage, Vitals};
 use crate::clock;
 
-/// Shortest time over which CPU is counted: the kernel counts the machine's CPU time in hundredths
-/// of a second.
+/// Shortest time over which CPU is counted: the kernel counts the host's CPU time in hundredths of
+/// a second.
 const WINDOW_MIN: Duration = Duration::from_secs(1);
-/// Longest time over which CPU is counted: an older sample tells nothing about the present usage.
+/// Maximum time over which CPU is counted: an older sample tells nothing about the current usage.
 const WINDOW_MAX: Duration = Duration::from_secs(60);
 /// The time for which a result is reused.
 const KEPT: Duration = Duration::from_secs(5);
-/// The unit of `/proc/stat`, in ticks a second; the same on every machine.
+/// The unit of `/proc/stat`, in ticks a second; the same on every host.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Measures on request. Cheap to clone.
 #[derive(Clone)]
 pub struct Rates {
-    /// The containers' figures; absent on a machine without an agent.
+    /// The containers' statistics; `None` on a host without an agent.
     vitals: Option<Vitals>,
     last: Arc<Mutex<Option<Last>>>,
 }
@@ -46,17 +46,17 @@ struct Sample {
     containers: Vec<Usage>,
 }
 
-/// The kernel's counts for the whole machine.
+/// The kernel's counts for the whole host.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Counts {
-    /// CPU time since the machine started.
+    /// CPU time since the host started.
     pub cpu_seconds: f64,
     /// Memory in use.
     pub memory_bytes: u64,
 }
 
 impl Counts {
-    /// Reads the present counts.
+    /// Reads the current counts.
     pub fn now() -> Self {
         let text = |path| std::fs::read_to_string(path).unwrap_or_default();
         counts(&text("/proc/stat"), &text("/proc/meminfo"))
@@ -68,12 +68,12 @@ impl Rates {
         Self { vitals: Some(vitals), last: Arc::default() }
     }
 
-    /// Measures a machine without an agent.
+    /// Measures a host without an agent.
     pub fn of_machine() -> Self {
         Self { vitals: None, last: Arc::default() }
     }
 
-    /// The present usage. A caller that comes during a measurement gets its result.
+    /// The current usage. A caller that comes during a measurement gets its result.
     pub async fn measure(&self) -> NodeUsage {
         let mut last = self.last.lock().await;
         let answered = last.as_ref().filter(|last| last.sample.at.elapsed() < KEPT);
@@ -125,8 +125,8 @@ fn between(before: &Sample, after: &Sample) -> NodeUsage {
     }
 }
 
-/// The machine's CPU time that was not idle, and its memory that is not available
-/// (proc_stat(5), proc_meminfo(5)).
+/// The host's CPU time that was not idle, and its memory that is not available (proc_stat(5),
+/// proc_meminfo(5)).
 fn counts(stat: &str, meminfo: &str) -> Counts {
     let total = stat.lines().find_map(|line| line.strip_prefix("cpu "));
     let times: Vec<u64> =

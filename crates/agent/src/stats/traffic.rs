@@ -19,9 +19,9 @@ use crate::{
 const INTERFACES: &str = "/proc/net/dev";
 /// Time for which counts are kept.
 const KEPT: Duration = Duration::from_secs(5);
-/// Longest time for all sandboxes, below Prometheus' usual limit of 10 s for a scrape.
+/// Maximum time for all sandboxes, below Prometheus' usual limit of 10 s for a scrape.
 const ALL: Duration = Duration::from_secs(5);
-/// Most sandboxes that are read at the same time.
+/// Maximum number of sandboxes that are read at the same time.
 const TOGETHER: usize = 8;
 
 /// The traffic of one network interface of a pod since the start of its network.
@@ -60,8 +60,8 @@ impl Counter {
         Self { engine, last: Arc::default() }
     }
 
-    /// The traffic of all pods with a network of their own. Pods whose counts the engine did not
-    /// give in time are left out.
+    /// The traffic of all pods with their own network. Pods whose counts the engine did not give in
+    /// time are left out.
     pub(crate) async fn read(&self) -> Vec<Traffic> {
         let mut last = self.last.lock().await;
         if let Some((at, known)) = last.as_ref()

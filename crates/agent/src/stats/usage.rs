@@ -25,17 +25,17 @@ use crate::{
     filesystem::device_path,
     network::{conntrack::TableSize, dns},
     runtime::engine::{ContainerStats, StatsService},
-    storage::claim_directories::{ClaimDirectories, FolderSpace},
+    storage::claim_directories::{ClaimDirectories, DirectorySpace},
 };
 use agent_core::MachineFacts;
 
 /// The time for which a sample is reused: shorter than any usual scrape interval.
 const SAMPLE_TTL: Duration = Duration::from_secs(5);
-/// Longest wait for one container's figures (some 2 ms each when the engine is idle).
+/// Maximum wait for one container's statistics (some 2 ms each when the engine is idle).
 const CONTAINER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest wait for the figures of all containers, below Prometheus' usual 10 s for a scrape.
+/// Maximum wait for the statistics of all containers, below Prometheus' usual 10 s for a scrape.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Most containers that are read at the same time.
+/// Maximum number of containers that are read at the same time.
 const CONCURRENT_READS: usize = 8;
 
 /// A running container.
@@ -88,11 +88,11 @@ pub struct Usage {
     pub of: Running,
     /// CPU time since the container started, in seconds.
     pub cpu_seconds: f64,
-    /// The container's memory without the file pages that can be dropped at once, in bytes.
+    /// The container's memory without the file pages that can be dropped immediately, in bytes.
     pub working_set_bytes: u64,
     /// The container's name in the engine.
     pub name: String,
-    /// Further figures.
+    /// Further statistics.
     pub detail: Detail,
 }
 
@@ -103,7 +103,7 @@ pub struct Look {
     pub health: Health,
     /// Whether the engine answered the last request.
     pub docker_up: bool,
-    /// Requests that were refused or not answered.
+    /// Requests that were rejected or not answered.
     pub docker_errors: u64,
     /// The connections that the kernel tracks.
     pub connections: Option<TableSize>,
@@ -111,13 +111,13 @@ pub struct Look {
     pub loads_done: u64,
     /// Failed loads of Service rules.
     pub loads_failed: u64,
-    /// The packets that NetworkPolicies refused, by policy (`shop/deny`).
+    /// The packets that NetworkPolicies rejected, by policy (`shop/deny`).
     pub refusals: BTreeMap<String, u64>,
-    /// The answers of the name server.
+    /// The responses of the DNS server.
     pub names: dns::Counts,
-    /// The usage of the containers, without containers whose figures were late.
+    /// The usage of the containers, without containers whose statistics were late.
     pub usage: Vec<Usage>,
-    /// Requests to Ingresses: their number, and the total time until their answers began.
+    /// Requests to Ingresses: their number, and the total time until their responses started.
     pub requests: Vec<(Series, u64, Duration)>,
 }
 
@@ -142,7 +142,7 @@ pub struct Vitals {
 }
 
 impl Vitals {
-    /// Reads the present state. Takes at most five seconds, and does not delay the agent's other
+    /// Reads the current state. Takes at most five seconds, and does not delay the agent's other
     /// work.
     pub async fn look(&self) -> Look {
         let health = self.health.borrow().clone();
@@ -177,8 +177,8 @@ impl Vitals {
         counts.into_iter().filter_map(of).collect()
     }
 
-    /// The space of the folders with the data of claims; none when the list cannot be read.
-    pub async fn volumes(&self) -> Vec<FolderSpace> {
+    /// The space of the PVC directories; empty when the list cannot be read.
+    pub async fn volumes(&self) -> Vec<DirectorySpace> {
         let claims = self.claims.clone();
         let spaces = tokio::task::spawn_blocking(move || claims.spaces()).await;
         match spaces.map_err(std::io::Error::other).flatten() {
@@ -197,7 +197,7 @@ impl Vitals {
         disks.filter_map(|(name, signal)| Some((name, *supplies.get(&signal)?))).collect()
     }
 
-    /// The facts of the machine, from the start of the agent.
+    /// The facts of the host, from the start of the agent.
     pub fn machine(&self) -> &MachineFacts {
         &self.machine
     }
@@ -215,14 +215,14 @@ impl Vitals {
         usage
     }
 
-    /// The present usage of the containers, from a new sample.
+    /// The current usage of the containers, from a new sample.
     pub(crate) async fn measure(&self) -> Vec<Usage> {
         let running = self.health.borrow().running.clone();
         measure_all(&*self.engine, &running).await
     }
 }
 
-/// The present usage of these containers, without containers whose figures are late.
+/// The current usage of these containers, without containers whose statistics are late.
 pub(crate) async fn measure_all(engine: &dyn StatsService, running: &[Running]) -> Vec<Usage> {
     let reads: Vec<_> = running.iter().map(|of| measure_one(engine, of.clone())).collect();
     let mut reads = futures_util::stream::iter(reads).buffer_unordered(CONCURRENT_READS);
@@ -244,7 +244,7 @@ async fn measure_one(engine: &dyn StatsService, of: Running) -> Option<Usage> {
     Some(Usage { of, cpu_seconds, working_set_bytes, name, detail })
 }
 
-/// The disk with the machine's root folder.
+/// The disk with the host's root directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RootDisk {
     /// `/dev/sda1`
@@ -256,7 +256,7 @@ pub struct RootDisk {
 }
 
 impl RootDisk {
-    /// Measures the disk; `None` when the kernel gives no figures.
+    /// Measures the disk; `None` when the kernel gives no statistics.
     pub fn look() -> Option<Self> {
         let number = std::fs::metadata("/").ok()?.dev();
         let disk = nix::sys::statvfs::statvfs("/").ok()?;

@@ -1,9 +1,8 @@
-//! The data of a claim as an archive (tar): reads it from the claim's folder, and writes it into
-//! the folder.
+//! PVC data as a tar archive: reads it from the PVC's directory, and writes it into the directory.
 //!
-//! The folder is packed in its present state, even while pods write to it; only with stopped pods
-//! is the archive consistent. An archive that is written replaces the folder as a whole, or not at
-//! all, and only while no pod uses it. Folders in the trash can be read, and undeleted.
+//! The directory is archived in its current state, even while pods write to it; the archive is
+//! consistent only if the pods are stopped. A restored archive replaces the directory atomically,
+//! and only while no pod uses it. Directories in the trash can be read and undeleted.
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
 
@@ -17,7 +16,7 @@ use axum::{
 };
 use futures_util::{Stream, StreamExt, stream};
 use k8s_openapi::api::core::v1::Pod;
-use model::VolumeFolder;
+use model::VolumeDir;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::{io::duplex, sync::Notify, task::spawn_blocking, time::timeout};
@@ -29,18 +28,19 @@ use crate::{clock, pod_workers::PodsHandle, runtime::engine::ContainerEngine};
 /// Size of the buffer between the disk and the network.
 const PIPE_BYTES: usize = 256 << 10;
 
-/// Longest pause in an archive that is received: pods wait for a restore whose sender has vanished.
-const SILENCE_MAX: Duration = Duration::from_secs(120);
+/// Maximum stall while receiving an archive: pods wait for a restore even if its sender has
+/// disappeared.
+const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone)]
 struct Volumes<E> {
     folders: ClaimDirectories,
     pods: PodsHandle<E>,
-    /// Notified when the list of folders may have changed.
+    /// Notified when the list of directories may have changed.
     changed: Arc<Notify>,
 }
 
-/// The claim of a folder that is missing; with it, a restore creates the folder.
+/// The PVC of a missing directory; if given, a restore creates the directory.
 #[derive(Deserialize)]
 struct ClaimQuery {
     namespace: Option<String>,
@@ -88,13 +88,16 @@ async fn write<E: ContainerEngine>(
     request: Request,
 ) -> Response {
     let named = query.namespace.zip(query.claim);
-    let named = named.map(|(namespace, claim)| VolumeFolder { namespace, claim, id: id.clone() });
+    let named = named.map(|(namespace, claim)| VolumeDir { namespace, claim, id: id.clone() });
     let Some(folder) = folders.folder(&id).ok().or(named) else { return missing(&id) };
     let unchanged = |code: StatusCode, why: &dyn std::fmt::Display| {
-        refusal(code, &format!("the archive was not restored, the data are as before: {why}"))
+        refusal(
+            code,
+            &format!("cannot restore the archive (the existing data is unchanged): {why}"),
+        )
     };
-    // First no further pod may mount the folder; then those that have it are counted.
-    let restore = match folders.begin_restore(&folder) {
+    // First block new mounts of the directory, then check for pods that already use it.
+    let restore = match folders.start_restore(&folder) {
         Ok(restore) => restore,
         Err(error) => return unchanged(StatusCode::CONFLICT, &error),
     };
@@ -106,7 +109,7 @@ async fn write<E: ContainerEngine>(
         let name = user.metadata.name.unwrap_or_default();
         return unchanged(
             StatusCode::CONFLICT,
-            &format!("pod {name} uses the claim; stop it first"),
+            &format!("pod {name} is using the PVC; stop it first"),
         );
     }
     let reader = SyncIoBridge::new(StreamReader::new(Box::pin(chunks(request.into_body()))));
@@ -120,8 +123,8 @@ async fn write<E: ContainerEngine>(
         Ok(Ok(())) => StatusCode::NO_CONTENT.into_response(),
         Ok(Err(error)) => {
             let text = format!(
-                "the archive was unpacked, but not put in place: {error}; repair the disk and \
-                 restart the agent, which completes or discards the restore"
+                "the archive was unpacked but could not be moved into place: {error}; repair the disk and restart \
+                 the agent, which completes or discards the restore"
             );
             refusal(StatusCode::INTERNAL_SERVER_ERROR, &text)
         }
@@ -129,12 +132,15 @@ async fn write<E: ContainerEngine>(
     }
 }
 
-/// The parts of a body; an error when the sender falls silent.
+/// The chunks of a body; an error when the sender stalls.
 fn chunks(body: Body) -> impl Stream<Item = io::Result<Bytes>> {
     stream::unfold(body.into_data_stream(), |mut body| async move {
-        let chunk = match timeout(SILENCE_MAX, body.next()).await {
+        let chunk = match timeout(INACTIVITY_TIMEOUT, body.next()).await {
             Ok(chunk) => chunk?.map_err(io::Error::other),
-            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "its sender fell silent")),
+            Err(_) => Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "timed out waiting for data from the client",
+            )),
         };
         Some((chunk, body))
     })
@@ -150,12 +156,14 @@ async fn undelete<E: ContainerEngine>(
     match moved.map_err(io::Error::other).flatten() {
         Ok(()) => Json(json!({ "folder": id })).into_response(),
         Err(e) if e.kind() == io::ErrorKind::NotFound => missing(&id),
-        Err(error) => refusal(StatusCode::CONFLICT, &format!("{id} stays in the trash: {error}")),
+        Err(error) => {
+            refusal(StatusCode::CONFLICT, &format!("cannot move {id} out of the trash: {error}"))
+        }
     }
 }
 
 fn missing(id: &str) -> Response {
-    refusal(StatusCode::NOT_FOUND, &format!("this node has no volume {id}"))
+    refusal(StatusCode::NOT_FOUND, &format!("volume {id} not found on this node"))
 }
 
 /// An error as a `Status`, whose message clients show.
@@ -167,7 +175,7 @@ fn refusal(code: StatusCode, message: &str) -> Response {
     (code, Json(status)).into_response()
 }
 
-/// Packs all files below a folder; links stay links.
+/// Packs all files below a directory; links stay links.
 fn pack(folder: &Path, to: impl io::Write) -> io::Result<()> {
     let mut archive = tar::Builder::new(to);
     archive.follow_symlinks(false);
@@ -178,8 +186,7 @@ fn pack(folder: &Path, to: impl io::Write) -> io::Result<()> {
 /// An archive ends with this number of zero bytes.
 const END_BYTES: usize = 1024;
 
-/// Unpacks an archive. Refuses an archive whose paths lead out of the folder, and one without its
-/// end.
+/// Unpacks an archive. Rejects a truncated archive, and one whose paths escape the directory.
 fn unpack(from: impl io::Read, into: &Path) -> io::Result<()> {
     let mut from = ZeroTail { from, zeros: 0 };
     let mut archive = tar::Archive::new(&mut from);
@@ -190,7 +197,7 @@ fn unpack(from: impl io::Read, into: &Path) -> io::Result<()> {
     io::copy(&mut from, &mut io::sink())?;
     match from.zeros >= END_BYTES {
         true => Ok(()),
-        false => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it has no end: it broke off")),
+        false => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the archive is truncated")),
     }
 }
 
@@ -216,8 +223,8 @@ impl<R: io::Read> io::Read for ZeroTail<R> {
 mod tests {
     use super::*;
 
-    fn folder(id: &str) -> VolumeFolder {
-        VolumeFolder { namespace: "shop".into(), claim: "data".into(), id: id.into() }
+    fn folder(id: &str) -> VolumeDir {
+        VolumeDir { namespace: "shop".into(), claim: "data".into(), id: id.into() }
     }
 
     #[test]
@@ -237,12 +244,12 @@ mod tests {
 
         let half = &packed[..packed.len() - END_BYTES];
         let replace = |archive: &[u8]| {
-            let restore = folders.begin_restore(&folder("two"))?;
+            let restore = folders.start_restore(&folder("two"))?;
             restore.fill(|into| unpack(archive, into))?;
             restore.commit(clock::now())
         };
         let refused = replace(half).unwrap_err();
-        assert_eq!(refused.to_string(), "it has no end: it broke off");
+        assert_eq!(refused.to_string(), "the archive is truncated");
         assert_eq!(fs::read_to_string(path("two", "old")).unwrap(), "old");
 
         replace(&packed).unwrap();

@@ -40,7 +40,7 @@ impl Descriptor {
         Ok(readlinkat(&self.0, "")?.into())
     }
 
-    /// A path that leads to this very file while it is open, whatever happens to its name.
+    /// A path that refers to this exact file while it is open, even if it is renamed or replaced.
     pub(crate) fn path(&self) -> PathBuf {
         format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
     }
@@ -80,7 +80,8 @@ pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
     if !fs::symlink_metadata(path)?.is_dir() {
         return fs::remove_file(path);
     }
-    let changed = || io::Error::other(format!("{} changed while it was removed", path.display()));
+    let changed =
+        || io::Error::other(format!("{} changed while it was being removed", path.display()));
     let mut current = Descriptor::open(path)?;
     let mut levels = vec![Level::enter(&current)?];
     while let Some(level) = levels.last() {

@@ -1,12 +1,12 @@
 //! Volumes and the small files of pods, on disk.
 //!
-//! `<root>/pods/<uid>/` holds the content that may be on a disk, `<memory>/pods/<uid>/` the rest
-//! (Secrets, `medium: Memory`): `volumes/<name>` with the content, `written/<name>` with the hash
-//! of the content. The data of claims are in [`ClaimDirectories`]. Calls block; the caller moves
-//! them off the event loop.
+//! `<root>/pods/<uid>/` contains the content that is allowed on disk, `<memory>/pods/<uid>/` the
+//! rest (Secrets, `medium: Memory`): `volumes/<name>` with the content, `written/<name>` with the
+//! hash of the content. PVC data is in [`ClaimDirectories`]. Calls block; the caller moves them off
+//! the event loop.
 //!
-//! The mounts of parts of volumes are in a directory of their own, by uid. It is never removed
-//! recursively, which would reach the data of claims.
+//! subPath mounts are in a separate directory, by uid. It is never removed recursively, because
+//! that would delete PVC data.
 
 use std::{
     collections::BTreeMap,
@@ -34,10 +34,10 @@ use super::{
 };
 use crate::{failpoint, filesystem::directory_bytes};
 
-/// Most bytes of a termination message (Kubernetes' own limit).
+/// Maximum size in bytes of a termination message (Kubernetes' own limit).
 pub const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// The folders with the files of pods.
+/// The directories with the files of pods.
 #[derive(Clone, Debug)]
 pub struct Disk {
     root: PathBuf,
@@ -47,8 +47,8 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// `root` is on a disk (`/var/lib/mainstay`), `memory` on a tmpfs (`/run/mainstay`), `claims`
-    /// keeps the data of claims.
+    /// `root` is on a disk (`/var/lib/mainstay`), `memory` on a tmpfs (`/run/mainstay`), and
+    /// `claims` stores PVC data.
     pub fn new(
         root: impl Into<PathBuf>,
         memory: impl Into<PathBuf>,
@@ -58,7 +58,7 @@ impl Disk {
         Self { root: root.into(), sub_paths: memory.join("subpaths"), memory, claims }
     }
 
-    /// The same folders, with the mounts of parts of volumes in `dir`.
+    /// The same directories, with subPath mounts in `dir`.
     #[must_use]
     pub fn with_sub_paths_in(self, dir: PathBuf) -> Self {
         Self { sub_paths: dir, ..self }
@@ -133,9 +133,9 @@ impl Disk {
         let dir = pod.join("volumes").join(component(&volume.name)?);
         match source {
             Source::Host { path, kind } => host(Path::new(path), *kind),
-            // The engine mounts images and NFS folders itself.
+            // The engine mounts images and NFS directories itself.
             Source::Image { .. } | Source::Nfs { .. } => Ok(()),
-            Source::Folder { folder, keeps_group, size_bytes, must_exist } => {
+            Source::SourceDirectory { folder, keeps_group, size_bytes, must_exist } => {
                 let at = self.claims.prepare(folder, *must_exist)?;
                 self.claims.limit(&folder.id, *size_bytes)?;
                 volume.group.map_or(Ok(()), |group| give_to_group(&at, group, *keeps_group))
@@ -177,9 +177,9 @@ impl Disk {
         remove_empty(&dir)
     }
 
-    /// The path on the node of the whole volume of `mount`. A container that starts again gets the
-    /// old content while the new content is unknown, because no server issues a token or a
-    /// ConfigMap is gone.
+    /// The path on the node of the whole volume of `mount`. A restarting container gets the old
+    /// content while the new content is unknown, because no server issues a token or a ConfigMap
+    /// was deleted.
     fn mount_source(&self, want: &Assignment, mount: &Mount) -> io::Result<PathBuf> {
         let not_ready = || io::Error::other(format!("volume {:?} is not ready", mount.volume));
         let volume = want.volumes.iter().find(|v| v.name == mount.volume).ok_or_else(not_ready)?;
@@ -189,7 +189,7 @@ impl Disk {
         };
         Ok(match &volume.source {
             Ok(Source::Host { path, .. }) => PathBuf::from(path),
-            Ok(Source::Folder { folder, .. }) => self.claims.mountable(folder)?,
+            Ok(Source::SourceDirectory { folder, .. }) => self.claims.mountable(folder)?,
             Ok(source) => below(self.base(source))?,
             Err(_) => {
                 let kept = [below(&self.memory)?, below(&self.root)?];
@@ -198,7 +198,7 @@ impl Disk {
         })
     }
 
-    /// The path of a file in the agent's folder.
+    /// The path of a file in the agent's directory.
     pub fn beside(&self, name: &str) -> PathBuf {
         self.root.with_file_name(name)
     }
@@ -209,13 +209,16 @@ impl Disk {
         directory_bytes(&pod.join("volumes").join(component(name)?))
     }
 
-    /// The text of a seccomp profile, a file in `seccomp` in the agent's folder.
+    /// The text of a seccomp profile, a file in `seccomp` in the agent's directory.
     pub fn seccomp_profile(&self, path: &str) -> io::Result<String> {
         let folder = self.beside("seccomp");
         let inside = agent_core::storage::volumes::inside(path).map_err(io::Error::other)?;
         let file = folder.join(inside);
         fs::read_to_string(&file).map_err(|e| {
-            let text = format!("seccomp profile {}: {e}; copy it there", file.display());
+            let text = format!(
+                "cannot read seccomp profile {}: {e}; copy the profile to that path",
+                file.display()
+            );
             io::Error::new(e.kind(), text)
         })
     }
@@ -263,7 +266,7 @@ impl Disk {
         read().unwrap_or_default()
     }
 
-    /// Removes the files of a pod. Host paths and the data of claims stay.
+    /// Removes the files of a pod. Host paths and PVC data are kept.
     pub fn remove(&self, uid: &str) -> io::Result<()> {
         let uid = component(uid)?;
         self.release_sub_paths(uid)?;
@@ -297,7 +300,7 @@ fn remove_empty(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Mounts a tmpfs for a pod's volume in memory, which limits its size. A folder that already has
+/// Mounts a tmpfs for a pod's volume in memory, which limits its size. A directory that already has
 /// files is from an earlier agent, and stays as it is.
 fn mount_memory(dir: &Path, size_max: Option<u64>) -> io::Result<()> {
     directory(dir, 0o777)?;
@@ -307,8 +310,8 @@ fn mount_memory(dir: &Path, size_max: Option<u64>) -> io::Result<()> {
     let size = size_max.map(|bytes| format!("size={bytes}"));
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     match mount(Some("tmpfs"), dir, Some("tmpfs"), flags, size.as_deref()) {
-        // An agent without the right to mount runs no containers either; the folder is in memory
-        // anyway.
+        // An agent without permission to mount runs no containers either; the directory is in
+        // memory anyway.
         Ok(()) | Err(Errno::EPERM) => Ok(()),
         Err(e) => Err(e.into()),
     }
@@ -333,11 +336,11 @@ fn explain(volume: &VolumeSpec, e: &io::Error) -> io::Error {
     io::Error::new(e.kind(), text)
 }
 
-/// Checks one part of a path from a server: the path must not lead out of the folder.
+/// Validates one path component from a server: the path must not escape the directory.
 pub(crate) fn component(name: &str) -> io::Result<&str> {
     let fine = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.');
     let ok = !name.is_empty() && !name.starts_with('.') && name.bytes().all(fine);
-    if ok { Ok(name) } else { Err(io::Error::other(format!("{name:?} cannot name a file"))) }
+    if ok { Ok(name) } else { Err(io::Error::other(format!("{name:?} is not a valid file name"))) }
 }
 
 pub(crate) fn names(dir: &Path) -> io::Result<Vec<String>> {
@@ -347,7 +350,7 @@ pub(crate) fn names(dir: &Path) -> io::Result<Vec<String>> {
     };
     let mut names = vec![];
     for entry in entries {
-        // Names that the agent never gives (`.nfs…`) are skipped.
+        // Names that the agent never creates (`.nfs…`) are skipped.
         names.extend(entry?.file_name().into_string().ok().filter(|n| component(n).is_ok()));
     }
     Ok(names)
@@ -370,7 +373,7 @@ fn owned_directory(path: &Path, mode: u32, group: Option<u32>) -> io::Result<()>
     Ok(())
 }
 
-/// Replaces a file in one step, so that readers never see a part of it.
+/// Replaces a file atomically, so that readers never see partial content.
 pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push("..tmp");
@@ -398,7 +401,7 @@ fn write_owned(path: &Path, file: &File, group: Option<u32>) -> io::Result<()> {
     }
 }
 
-/// Replaces all files at once, as the kubelet does: the content is in a directory of its own,
+/// Replaces all files atomically, as the kubelet does: the content is in its own directory,
 /// `..data` points to it, and every name points through `..data`. A reader sees the old files or
 /// the new ones, never a mixture.
 fn swap(dir: &Path, files: &Files, volume: &VolumeSpec) -> io::Result<()> {
@@ -623,7 +626,7 @@ mod tests {
             symlink(dir.path(), at.join("d")).unwrap();
             assert_eq!(fs::read_to_string(source.join("file")).unwrap(), "of the pod");
             let refused = disk.container_source(&want, "c", 0, &mount("d")).unwrap_err();
-            assert_eq!(refused.to_string(), "subPath \"d\" leads out of its volume");
+            assert_eq!(refused.to_string(), "subPath \"d\" points outside its volume");
             disk.remove("u1").unwrap();
             assert!(!source.exists());
         });

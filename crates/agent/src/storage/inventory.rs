@@ -1,5 +1,5 @@
-//! The folders of claims on the node and in its trash, kept in step with the volumes that the
-//! servers send. `agent_core::storage::trash` decides.
+//! The PVC directories on the node and in its trash, kept in sync with the volumes that the servers
+//! send. `agent_core::storage::trash` makes the decisions.
 
 use std::io;
 
@@ -8,26 +8,26 @@ use agent_core::storage::{
     trash::{Removal, Retention},
     volumes,
 };
-use model::{Objects, TrashedFolder, VolumeFolder};
+use model::{Objects, TrashedDir, VolumeDir};
 use tokio::task::spawn_blocking;
 
 use super::{claim_directories::ClaimDirectories, volume_limits::VolumeLimits};
 use crate::clock;
 
-/// The folders of claims, as last read from the disk.
+/// The directories of PVCs, as last read from the disk.
 pub(crate) struct Inventory {
     folders: ClaimDirectories,
     retention: Retention,
-    held: Vec<VolumeFolder>,
-    trash: Vec<TrashedFolder>,
-    /// The reason why the sizes of claims are not held; `None` where they are.
+    held: Vec<VolumeDir>,
+    trash: Vec<TrashedDir>,
+    /// The reason why PVC sizes are not enforced; `None` if they are.
     why_unlimited: Option<String>,
-    /// The sizes to which the folders are limited, by id.
+    /// The sizes to which the directories are limited, by id.
     sizes: VolumeLimits,
 }
 
 impl Inventory {
-    /// Completes what a crash has interrupted, and reads the folders.
+    /// Completes what a crash has interrupted, and reads the directories.
     pub(crate) fn open(folders: ClaimDirectories, retention: Retention) -> Self {
         if let Err(error) = folders.recover(clock::now()) {
             tracing::error!(event = "interrupted work on volumes not completed", %error);
@@ -48,19 +48,19 @@ impl Inventory {
         self.why_unlimited.as_deref()
     }
 
-    /// Reads the folders and the trash; returns whether they changed.
+    /// Reads the directories and the trash; returns whether they changed.
     pub(crate) fn read(&mut self) -> bool {
         let has_new_trash = replace(&mut self.trash, self.folders.list_trash(self.retention));
         self.read_held() || has_new_trash
     }
 
-    /// Reads the folders outside the trash; returns whether they changed.
+    /// Reads the directories outside the trash; returns whether they changed.
     pub(crate) fn read_held(&mut self) -> bool {
         replace(&mut self.held, self.folders.list())
     }
 
-    /// Moves the folders of deleted volumes to the trash, and those of volumes that exist again out
-    /// of it; returns whether a folder moved.
+    /// Moves the directories of deleted volumes to the trash, and those of volumes that exist again
+    /// out of it; returns whether a directory moved.
     pub(crate) async fn follow(&mut self, objects: &Objects) -> bool {
         let removals = trash::to_remove(objects, &self.held);
         let returns = trash::to_undelete(objects, &self.trash);
@@ -78,8 +78,9 @@ impl Inventory {
         self.read()
     }
 
-    /// Holds the folders to the sizes of their claims, which may have grown. Runs in the
-    /// background: the first limit of a folder takes as long as it has files.
+    /// Limits the directories to the sizes of their PVCs, which may have grown. Runs in the
+    /// background: setting a directory's first limit takes time proportional to its number of
+    /// files.
     pub(crate) fn limit(&mut self, objects: &Objects) {
         if self.why_unlimited.is_some() {
             return;
@@ -115,7 +116,7 @@ fn remove(folders: &ClaimDirectories, removal: &Removal) {
     }
 }
 
-fn undelete(folders: &ClaimDirectories, volume: &VolumeFolder) {
+fn undelete(folders: &ClaimDirectories, volume: &VolumeDir) {
     match folders.undelete(&volume.id) {
         Ok(()) => tracing::info!(event = "volume undeleted", %volume),
         Err(error) => tracing::warn!(event = "volume not undeleted", %volume, %error),

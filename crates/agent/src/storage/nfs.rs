@@ -11,12 +11,13 @@ use tokio::{net::lookup_host, time::timeout};
 
 use crate::command::{CommandError, Netns, run};
 
-/// The versions that are tried, in this order. After them, the kernel's default holds.
+/// The versions that are tried, in this order. After them, the kernel's default applies.
 const VERSIONS: [&str; 3] = ["vers=4.2", "vers=4.1", "vers=4.0"];
 /// Mount options that choose a version, or that only version 3 has.
 const DECISIVE: [&str; 9] =
     ["vers", "nfsvers", "minorversion", "v3", "v4", "udp", "mountport", "mountproto", "mountvers"];
-/// Longest wait for a name or a trial: a silent server must not hold up the start of other pods.
+/// Timeout for a name lookup or a trial mount: an unresponsive server must not delay the start of
+/// other pods.
 const TRIAL: Duration = Duration::from_secs(10);
 
 /// Adds the newest version that works to the options of the NFS volumes that a container mounts.
@@ -56,7 +57,7 @@ async fn newest_of(server: &str, path: &str, options: &[String]) -> Option<&'sta
     .await
 }
 
-/// The first version that mounts. Only a refusal leads to the next one.
+/// The first version that mounts. The next version is tried only after a rejection.
 async fn newest<F>(mount: impl Fn(&'static str) -> F) -> Option<&'static str>
 where
     F: Future<Output = Result<(), CommandError>>,

@@ -1,10 +1,10 @@
-//! Limits the size of folders by the project quotas of ext4 and XFS.
+//! Limits the size of directories with the project quotas of ext4 and XFS.
 //!
-//! In: a folder, a project number for it, and its size. Out: a limit of the kernel: writes beyond
-//! it fail, and the free space of the folder is that of its limit. On ext4, programs with the
-//! capability `SYS_RESOURCE` (privileged containers) may pass the limit. Called by `claim_folders`.
-//! Never here: the choice of the size or of the number. The tools `chattr` and `setquota` do the
-//! work, because the system calls behind them have no safe interface.
+//! In: a directory, a project number for it, and its size. Out: a kernel limit: writes beyond it
+//! fail, and the directory's free space reflects it. On ext4, processes with the capability
+//! `SYS_RESOURCE` (privileged containers) can exceed the limit. Called by `claim_directories`. This
+//! module chooses neither the size nor the number. The tools `chattr` and `setquota` do the work,
+//! because the system calls behind them have no safe interface.
 //! (man7.org/linux/man-pages/man8/setquota.8.html, "--project")
 
 use std::{
@@ -15,26 +15,26 @@ use std::{
 
 use nix::sys::statvfs::statvfs;
 
-/// Puts files and folders into a project.
+/// Puts files and directories into a project.
 const CHATTR: &str = "chattr";
-/// Most paths of one command, far below the kernel's limit for arguments.
+/// Maximum number of paths of one command, far below the kernel's limit for arguments.
 const PATHS_MAX: usize = 500;
 /// Sets the limit of a project; in the package `quota` of most systems.
 const SETQUOTA: &str = "setquota";
 /// The kernel counts in blocks of this size.
 const BLOCK_BYTES: u64 = 1024;
 
-/// A mounted file system that holds projects to their limits.
+/// A mounted file system that enforces project quotas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QuotaMount {
-    /// The folder at which the file system is mounted.
+    /// The mount point of the file system.
     at: PathBuf,
 }
 
 impl QuotaMount {
-    /// The file system with a folder, or the reason why it does not limit folders.
+    /// The file system that contains a directory, or the reason why it cannot limit directories.
     pub(crate) fn of(folder: &Path) -> Result<Self, String> {
-        // The folder is created with the first volume.
+        // The directory is created with the first volume.
         let existing = folder.ancestors().find_map(|path| fs::canonicalize(path).ok());
         let existing = existing.unwrap_or_else(|| folder.to_owned());
         let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(|e| e.to_string())?;
@@ -48,8 +48,8 @@ impl QuotaMount {
         Ok(mount)
     }
 
-    /// Puts a folder and all that is in it into a project. Folders pass their project on to new
-    /// files; only they can have that flag. Links and sockets need no space.
+    /// Assigns a directory and its contents to a project. New files inherit the project of their
+    /// directory; only directories can have that flag. Links and sockets need no space.
     pub(crate) fn assign(&self, folder: &Path, project: u32) -> io::Result<()> {
         let (mut folders, mut files) = (vec![folder.to_owned()], Vec::new());
         let mut next = 0;
@@ -82,15 +82,15 @@ impl QuotaMount {
     }
 }
 
-/// Whether a folder has no more space than this. The kernel shows the limit of a folder as the size
-/// of its file system.
+/// Whether a directory has no more space than this. The kernel shows the limit of a directory as
+/// the size of its file system.
 pub(crate) fn is_limited(folder: &Path, bytes: u64) -> io::Result<bool> {
     let found = statvfs(folder)?;
     let size = found.blocks().saturating_mul(found.fragment_size());
     Ok(size <= bytes.next_multiple_of(BLOCK_BYTES))
 }
 
-/// Finds the file system of a folder in the kernel's list of mounts (`proc(5)`, mountinfo).
+/// Finds the file system of a directory in the kernel's list of mounts (`proc(5)`, mountinfo).
 fn find(mounts: &str, folder: &Path) -> Result<QuotaMount, String> {
     let mount = |line: &str| {
         let (place, system) = line.split_once(" - ")?;
@@ -99,14 +99,14 @@ fn find(mounts: &str, folder: &Path) -> Result<QuotaMount, String> {
         let (kind, _device, options) = (system.next()?, system.next()?, system.next()?);
         folder.starts_with(&at).then(|| (at, kind.to_owned(), options.to_owned()))
     };
-    // A later mount at the same folder hides an earlier one.
+    // A later mount at the same directory hides an earlier one.
     let found = mounts.lines().filter_map(mount).max_by_key(|(at, ..)| at.components().count());
-    let (at, kind, options) = found.ok_or("its file system is unknown")?;
+    let (at, kind, options) = found.ok_or("cannot determine the file system")?;
     let place = at.display();
     match kind.as_str() {
         "ext4" | "xfs" if options.split(',').any(|o| o == "prjquota") => Ok(QuotaMount { at }),
         "ext4" | "xfs" => Err(format!("the file system at {place} is not mounted with prjquota")),
-        _ => Err(format!("the file system at {place} is {kind}; ext4 and xfs limit folders")),
+        _ => Err(format!("the file system at {place} is {kind}; size limits require ext4 or xfs")),
     }
 }
 
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(found("/var/lib/main stay/volumes"), Ok(QuotaMount { at: own }));
         let plain = "the file system at / is not mounted with prjquota";
         assert_eq!(found("/var/lib/mainstay/volumes"), Err(plain.to_owned()));
-        let other = "the file system at /run is tmpfs; ext4 and xfs limit folders";
+        let other = "the file system at /run is tmpfs; size limits require ext4 or xfs";
         assert_eq!(found("/run/volumes"), Err(other.to_owned()));
     }
 }

@@ -17,14 +17,15 @@ use nix::{
 
 use super::descriptor::Descriptor;
 
-/// Most names in a `subPath`, with those in its symbolic links. Each holds a descriptor.
+/// Maximum number of names in a `subPath`, with those in its symbolic links. Each holds a
+/// descriptor.
 const STEPS_MAX: usize = 255;
 
 /// Opens the part of a volume at `sub`. Missing directories are created with the mode of the
 /// volume. Symbolic links are followed as long as they stay in the volume.
 pub(crate) fn open(volume: &Path, sub: &str) -> io::Result<Descriptor> {
     let refused = |why: &str| io::Error::other(format!("subPath {sub:?} {why}"));
-    let outside = || refused("leads out of its volume");
+    let outside = || refused("points outside its volume");
     let volume = fs::canonicalize(volume)?;
     let root = Descriptor::open(&volume)?;
     let permissions = root.metadata()?.permissions();
@@ -86,8 +87,9 @@ pub(crate) fn bind(part: &Descriptor, target: PathBuf) -> io::Result<PathBuf> {
     }
     // Recursive, as Docker's own mounts are: a volume may have other file systems below it.
     let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
-    mount(Some(&part.path()), &target, None::<&str>, flags, None::<&str>)
-        .map_err(|e| io::Error::other(format!("mount a subPath at {}: {e}", target.display())))?;
+    mount(Some(&part.path()), &target, None::<&str>, flags, None::<&str>).map_err(|e| {
+        io::Error::other(format!("cannot mount subPath at {}: {e}", target.display()))
+    })?;
     Ok(target)
 }
 
@@ -135,7 +137,7 @@ mod tests {
         link("up", "a/../..".as_ref());
         for sub in ["out", "out/new", "up/new"] {
             let refused = open(&volume, sub).unwrap_err().to_string();
-            assert_eq!(refused, format!("subPath {sub:?} leads out of its volume"));
+            assert_eq!(refused, format!("subPath {sub:?} points outside its volume"));
         }
         assert!(!dir.path().join("new").exists());
         link("loop", "loop".as_ref());

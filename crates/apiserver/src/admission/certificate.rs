@@ -1,5 +1,6 @@
-//! Certificate requests: the user that the cluster writes into a request, and the rights to approve
-//! and to sign (kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests).
+//! Admission for certificate signing requests: records the requesting user, and checks permission
+//! to approve and sign
+//! (kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests).
 
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use kinds::Holder;
@@ -12,7 +13,7 @@ use crate::{
     authz::{self, Action, Target},
 };
 
-/// Groups that no role can restrict: administrators, and servers, which write the log.
+/// Groups that no role can restrict: administrators, and servers, which write the Raft log.
 const OURS: [&str; 2] = [authz::MASTERS, "mainstay:servers"];
 
 /// Writes the authenticated user into a request, in place of the client's values.
@@ -32,8 +33,8 @@ pub(super) fn asker(user: &User, value: &mut Value) {
     }
 }
 
-/// Refuses a request for a certificate of an unrestricted group, whatever the signer: every
-/// certificate of the cluster's CA is trusted.
+/// Rejects a certificate request for an unrestricted group, regardless of signer: every certificate
+/// from the cluster CA is trusted.
 pub(super) fn subject(attempt: &Attempt<'_>, object: &Object) -> Result<(), Failure> {
     let Some(wanted) = object.view::<CertificateSigningRequest>() else { return Ok(()) };
     let holder = Holder::read(&wanted.spec.request.0).unwrap_or_default();
@@ -47,7 +48,7 @@ pub(super) fn subject(attempt: &Attempt<'_>, object: &Object) -> Result<(), Fail
     }
 }
 
-/// Refuses to approve or to sign for a signer that the user may not act for.
+/// Denies approving or signing if the user has no permission for the signer.
 pub(super) fn validate(attempt: &Attempt<'_>, object: &Object) -> Result<(), Failure> {
     let Some(wanted) = object.view::<CertificateSigningRequest>() else { return Ok(()) };
     let changed = |part: fn(&Object) -> Value| attempt.live.map(part) != Some(part(object));

@@ -1,21 +1,20 @@
-//! Admission: the defaults and the refusals that depend on the writer of an object.
+//! Admission: defaulting and validation that depend on who writes an object.
 //!
-//! In: an [`Attempt`] and the value or the object to write. [`mutate`] runs on the value before it
-//! is decoded, and adds fields that follow from State. [`validate`] runs on the object after its
-//! defaults and checks, and returns warnings and the amounts that a quota is charged. The write
-//! path calls both. Everything but [`webhooks`] is pure. The rules for every writer, controllers
-//! included, are in [`admission`]. Never here: whether a user may write at all
-//! (`authz`).
+//! In: an [`Attempt`] and the value or object to write. [`mutate`] runs on the value before it is
+//! decoded, and adds fields derived from State. [`validate`] runs on the object after defaulting
+//! and validation, and returns warnings and quota charges. The write path calls both. Everything
+//! but [`webhooks`] is pure. Rules that apply to every writer, including controllers, are in
+//! [`admission`]. Not here: whether a user is allowed to write at all (`authz`).
 //!
-//! | rule | mutates | refuses |
+//! | rule | mutates | rejects |
 //! |---|---|---|
 //! | [`certificate`]: the users who request, approve and sign certificates | yes | yes |
 //! | [`node`]: NodeRestriction | | yes |
-//! | escalation of roles (`authz`) | | yes |
-//! | [`validating`]: ValidatingAdmissionPolicies, of deletions too ([`validate_deletion`]) | | yes |
+//! | role escalation (`authz`) | | yes |
+//! | [`validating`]: ValidatingAdmissionPolicies, also for deletions ([`validate_deletion`]) | | yes |
 //! | [`admission`], last, because it charges quotas | yes | yes |
-//! | [`admission::mutating`]: MutatingAdmissionPolicies, by [`ask_mutating`] | yes | yes |
-//! | [`webhooks`]: other programs, asked by [`ask_mutating`] and [`ask_validating`] | yes | yes |
+//! | [`admission::mutating`]: MutatingAdmissionPolicies, via [`call_mutating`] | yes | yes |
+//! | [`webhooks`]: external services, called by [`call_mutating`] and [`call_validating`] | yes | yes |
 
 mod certificate;
 mod node;
@@ -52,9 +51,9 @@ pub(super) struct Attempt<'a> {
 pub(super) struct AdmissionResult {
     /// The warnings for the client.
     pub(super) warnings: Vec<String>,
-    /// Operations for the same command, before the object: each quota's new usage, with the version
-    /// of the quota to which the usage was added. When two servers count the same quota at the same
-    /// moment, the version of one server is out of date, and that server counts again.
+    /// Operations that precede the object in the same command: each quota's new usage, conditional
+    /// on the quota version it was computed from. If two servers charge the same quota
+    /// concurrently, one has a stale version and recomputes.
     pub(super) charges: Vec<Op>,
 }
 
@@ -73,7 +72,7 @@ impl<'a> Attempt<'a> {
         self.view.kinds().update_status(live, new).ok()
     }
 
-    /// The attempt in the form for policies and webhooks.
+    /// The attempt as policies and webhooks see it.
     fn write(&self, new: Option<&'a Object>, dry_run: bool) -> Write<'a> {
         let User { name, uid, groups, extra } = self.user;
         Write {
@@ -89,8 +88,12 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// Asks the policies; returns the warnings for the client.
-    fn ask_policies(&self, new: Option<&Object>, dry_run: bool) -> Result<Vec<String>, Failure> {
+    /// Evaluates the policies; returns the warnings for the client.
+    fn evaluate_policies(
+        &self,
+        new: Option<&Object>,
+        dry_run: bool,
+    ) -> Result<Vec<String>, Failure> {
         if !validating::concerns(self.view, self.info) {
             return Ok(Vec::new());
         }
@@ -113,7 +116,7 @@ impl<'a> Attempt<'a> {
     }
 }
 
-/// Adds the fields that follow from State, and from the user.
+/// Adds the fields derived from State and from the user.
 pub(super) fn mutate(attempt: &Attempt<'_>, value: &mut Value) -> Result<(), Failure> {
     if attempt.live.is_none() && attempt.is("certificates.k8s.io", "certificatesigningrequests") {
         certificate::asker(attempt.user, value);
@@ -123,7 +126,7 @@ pub(super) fn mutate(attempt: &Attempt<'_>, value: &mut Value) -> Result<(), Fai
 
 /// Lets webhooks change an object before it is validated. Returns the object if a webhook changed
 /// it, and the warnings for the client.
-pub(super) async fn ask_mutating(
+pub(super) async fn call_mutating(
     api: &Api,
     attempt: &Attempt<'_>,
     object: &Object,
@@ -136,8 +139,8 @@ pub(super) async fn ask_mutating(
     review.map_err(|veto| vetoed(attempt.info, &new.key().name, &veto))
 }
 
-/// Asks the webhooks that may refuse a write; returns the warnings for the client.
-pub(super) async fn ask_validating(
+/// Calls the validating webhooks; returns the warnings for the client.
+pub(super) async fn call_validating(
     api: &Api,
     attempt: &Attempt<'_>,
     object: &Object,
@@ -150,8 +153,8 @@ pub(super) async fn ask_validating(
     warnings.map_err(|veto| vetoed(attempt.info, &new.key().name, &veto))
 }
 
-/// Asks all webhooks about a deletion, or about a connection with these options.
-pub(super) async fn ask_without_change(
+/// Calls all webhooks for a deletion, or for a connection with these options.
+pub(super) async fn call_without_object(
     api: &Api,
     attempt: &Attempt<'_>,
     connection: Option<&Value>,
@@ -169,7 +172,7 @@ pub(super) async fn ask_without_change(
     Ok(warnings)
 }
 
-/// The answer to a write that a webhook refused, or about which a webhook gave no valid answer.
+/// The error for a write that a webhook rejected or gave no valid response to.
 fn vetoed(info: &KindInfo, name: &str, veto: &Veto) -> Failure {
     match veto {
         Veto::Denied { code, reason, message } => Failure::vetoed(*code, reason, message),
@@ -178,7 +181,7 @@ fn vetoed(info: &KindInfo, name: &str, veto: &Veto) -> Failure {
     }
 }
 
-/// Refuses a write that breaks a rule.
+/// Rejects a write that violates a rule.
 pub(super) fn validate(
     attempt: &Attempt<'_>,
     object: &Object,
@@ -191,7 +194,7 @@ pub(super) fn validate(
         certificate::validate(attempt, object)?;
         pod_certificate::answer(attempt, object)?;
         let warnings = match attempt.subresource {
-            "status" => attempt.ask_policies(Some(object), dry_run)?,
+            "status" => attempt.evaluate_policies(Some(object), dry_run)?,
             _ => Vec::new(),
         };
         return Ok(AdmissionResult { warnings, ..AdmissionResult::default() });
@@ -202,17 +205,17 @@ pub(super) fn validate(
     authz::may_grant(attempt.view, attempt.user, attempt.info, object)?;
     node::validate(attempt, object)?;
     pod_certificate::validate(attempt, object)?;
-    let mut warnings = attempt.ask_policies(Some(object), dry_run)?;
+    let mut warnings = attempt.evaluate_policies(Some(object), dry_run)?;
     let mut ledger = Ledger::new(attempt.view);
     let policy_warnings = admission::check(&attempt.of_anybody(), object, &mut ledger);
     warnings.extend(policy_warnings.map_err(|refused| attempt.answer(&refused))?);
     Ok(AdmissionResult { warnings, charges: ledger.charges() })
 }
 
-/// Refuses a deletion that a policy forbids; returns the warnings for the client.
+/// Rejects a deletion that a policy forbids; returns the warnings for the client.
 pub(super) fn validate_deletion(
     attempt: &Attempt<'_>,
     dry_run: bool,
 ) -> Result<Vec<String>, Failure> {
-    attempt.ask_policies(None, dry_run)
+    attempt.evaluate_policies(None, dry_run)
 }

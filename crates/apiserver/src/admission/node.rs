@@ -1,6 +1,6 @@
-//! Changes that a node may not make to its own object
+//! Restricts what a node can change in its own object
 //! (kubernetes.io/docs/reference/access-authn-authz/ admission-controllers, NodeRestriction).
-//! Without these limits a broken node could draw pods, and with them Secrets, to itself.
+//! Otherwise a compromised node could attract pods, and with them Secrets.
 
 use k8s_openapi::api::core::v1::Node;
 use model::Object;
@@ -11,7 +11,7 @@ use crate::Failure;
 /// The prefix of labels that a node may not set.
 const RESTRICTED: &str = "node-restriction.kubernetes.io/";
 
-/// Refuses a node's write to another node, to its taints, and to labels that are not its own.
+/// Rejects a node's write to another node, to its own taints, or to labels it does not own.
 pub(super) fn validate(attempt: &Attempt<'_>, object: &Object) -> Result<(), Failure> {
     let (Some(node), true) = (attempt.user.node(), attempt.is("", "nodes")) else { return Ok(()) };
     let name = object.key().name.as_str();

@@ -1,5 +1,5 @@
-//! Requests for certificates of pods: a node asks for its own pods alone, and only who may sign for
-//! a signer answers for it
+//! Pod certificate requests: a node can only request certificates for its own pods, and only a user
+//! allowed to sign for the signer can fulfill them
 //! (kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests).
 
 use k8s_openapi::api::{
@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::{Attempt, certificate::may_act_for};
 use crate::Failure;
 
-/// Refuses a node's request that does not fit a pod of the node.
+/// Rejects a node's request that does not match a pod on that node.
 pub(super) fn validate(attempt: &Attempt<'_>, object: &Object) -> Result<(), Failure> {
     let request = object.view::<PodCertificateRequest>().filter(|_| attempt.live.is_none());
     let (Some(node), Some(request)) = (attempt.user.node(), request) else { return Ok(()) };
@@ -26,21 +26,24 @@ pub(super) fn validate(attempt: &Attempt<'_>, object: &Object) -> Result<(), Fai
     };
     let of_node = view.get::<Node>("", node);
     let faults = [
-        (spec.node_name != node, "nodeName is another node"),
-        (!uid(of_node.map(|n| &n.metadata.uid), &spec.node_uid), "nodeUID is not that of the node"),
-        (!uid(pod.map(|p| &p.metadata.uid), &spec.pod_uid), "there is no such pod"),
+        (spec.node_name != node, "nodeName does not match the requesting node"),
+        (
+            !uid(of_node.map(|n| &n.metadata.uid), &spec.node_uid),
+            "nodeUID does not match the node's UID",
+        ),
+        (!uid(pod.map(|p| &p.metadata.uid), &spec.pod_uid), "pod not found"),
         (
             of_pod.and_then(|pod| pod.node_name.as_deref()) != Some(node),
-            "the pod does not run on the node",
+            "the pod is not running on this node",
         ),
         (
             of_pod.and_then(|pod| pod.service_account_name.as_ref())
                 != Some(&spec.service_account_name),
-            "the pod has another service account",
+            "the pod uses a different service account",
         ),
         (
             !uid(account.map(|a| &a.metadata.uid), &spec.service_account_uid),
-            "serviceAccountUID is not that of the service account",
+            "serviceAccountUID does not match the service account's UID",
         ),
     ];
     match faults.into_iter().find(|(is_wrong, _)| *is_wrong) {
@@ -49,7 +52,7 @@ pub(super) fn validate(attempt: &Attempt<'_>, object: &Object) -> Result<(), Fai
     }
 }
 
-/// Refuses an answer of a user who may not sign for the signer.
+/// Rejects a status update from a user who is not allowed to sign for the signer.
 pub(super) fn answer(attempt: &Attempt<'_>, object: &Object) -> Result<(), Failure> {
     let Some(request) = object.view::<PodCertificateRequest>() else { return Ok(()) };
     let status = |object: &Object| -> Value { object.value()["status"].clone() };

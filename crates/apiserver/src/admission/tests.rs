@@ -69,7 +69,7 @@ impl World {
     }
 }
 
-/// The errors equal the answers of Kubernetes 1.37.1 to the same documents.
+/// The errors match those of Kubernetes 1.37.1 for the same documents.
 #[test]
 fn admission_errors_match_kubernetes() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/oracle/access");
@@ -322,8 +322,8 @@ fn nodes_request_certificates_only_for_own_pods_and_only_signers_issue_them() {
     };
     assert_eq!(judge(&node_user, "", None, &request("mine", &mine)), Ok(()));
     for (name, uid, why) in [
-        ("mine", "else", "there is no such pod"),
-        ("other", &other, "the pod does not run on the node"),
+        ("mine", "else", "pod not found"),
+        ("other", &other, "the pod is not running on this node"),
     ] {
         let refused = judge(&node_user, "", None, &request(name, uid)).unwrap_err();
         assert!(refused.ends_with(why), "{refused}");
@@ -363,7 +363,7 @@ fn map(name: &str, data: Value) -> Value {
 }
 
 impl World {
-    /// The outcome of a new object: nothing, warnings, or the refusal.
+    /// The outcome of creating an object: nothing, warnings, or the rejection.
     fn outcome(&self, value: Value) -> String {
         match self.admit(value) {
             Ok((_, admission)) => admission.warnings.join("\n"),
@@ -456,7 +456,7 @@ fn policy_bindings_support_warnings_selectors_and_params() {
     assert_eq!(warns.outcome(labelled), text);
 }
 
-/// Policies judge changes and deletions, and do not judge policies.
+/// Policies apply to updates and deletions, but not to policies.
 #[test]
 fn policies_apply_to_updates_and_deletes_but_not_to_policies() {
     let mut world = World::new();

@@ -1,8 +1,8 @@
-//! Lets policies and webhooks change a write, and asks webhooks whether they refuse it.
+//! Runs mutating policies and the mutating and validating webhooks on a write.
 //!
-//! [`admission::webhooks`] decides which webhooks are asked, and what their answers mean. A
-//! [`WebhookCaller`] sends the questions. The API calls this module for its writes, and the server
-//! calls it for commits and for the objects of controllers (docs/adr/0049-webhooks.md).
+//! [`admission::webhooks`] selects the webhooks and interprets their responses. A [`WebhookCaller`]
+//! sends the requests. The API calls this module for its writes, and the server calls it for
+//! commits and for objects created by controllers (docs/adr/0049-webhooks.md).
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use crate::{
     patch::{self, Schema},
 };
 
-/// Sends questions to webhooks.
+/// Sends requests to webhooks.
 pub trait WebhookCaller: Send + Sync {
-    /// Posts an AdmissionReview or a ConversionReview. Returns the answer, or the reason why no
-    /// answer came within `limit`.
+    /// Posts an AdmissionReview or a ConversionReview. Returns the response, or why none arrived
+    /// within `limit`.
     fn call<'a>(
         &'a self,
         client: &'a WebhookClientConfig,
@@ -41,10 +41,9 @@ pub struct Review {
     pub warnings: Vec<String>,
 }
 
-/// Applies the MutatingAdmissionPolicies, and asks every webhook that may change the write, one
-/// after the other: each gets the object with the changes of those before it. A policy or a webhook
-/// with `reinvocationPolicy: IfNeeded` looks again when a later webhook changed the object. `bits`
-/// are random, for the ids of the questions.
+/// Applies the MutatingAdmissionPolicies, then calls the mutating webhooks in order: each sees the
+/// changes of the previous ones. A policy or webhook with `reinvocationPolicy: IfNeeded` is invoked
+/// again if a later webhook changed the object. `bits` is randomness for the request ids.
 pub async fn mutate(
     caller: &dyn WebhookCaller,
     write: &Write<'_>,
@@ -59,7 +58,7 @@ pub async fn mutate(
             last_change = i;
         }
     }
-    let again = hooks.iter().take(last_change).filter(|hook| hook.is_asked_again());
+    let again = hooks.iter().take(last_change).filter(|hook| hook.is_reinvoked());
     for (i, hook) in again.enumerate() {
         let bits = bits.wrapping_add((hooks.len() + i) as u128);
         change(caller, hook, write, &mut review, bits).await?;
@@ -84,8 +83,7 @@ fn by_policies(
     mutating::mutate(&Write { new: object, ..*write }, &merge, again)
 }
 
-/// Asks one webhook about the object with all changes so far; returns whether the webhook changed
-/// it.
+/// Calls one webhook with all changes so far; returns whether it changed the object.
 async fn change(
     caller: &dyn WebhookCaller,
     hook: &Webhook,
@@ -115,7 +113,7 @@ fn is_converted(write: &Write<'_>, changed: &Object) -> bool {
         && write.new.is_some_and(|new| new.api_version() != changed.api_version())
 }
 
-/// Asks every webhook that may refuse the write, all at once; returns the warnings for the author.
+/// Calls all validating webhooks concurrently; returns the warnings for the author.
 pub async fn validate(
     caller: &dyn WebhookCaller,
     write: &Write<'_>,
@@ -132,7 +130,8 @@ pub async fn validate(
     Ok(warnings)
 }
 
-/// The question to a webhook and its consent; `None` when the webhook is not for this write.
+/// The request to a webhook and its accepting response; `None` if the webhook does not match this
+/// write.
 async fn ask(
     caller: &dyn WebhookCaller,
     hook: &Webhook,

@@ -5,8 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// The resources of each extension server that answered its last check, by the name of its
-/// APIService.
+/// The resources of each extension server that passed its last check, by APIService name.
 pub type Catalog = BTreeMap<String, Arc<ResourceList>>;
 
 /// The discovery document of one group and version. Servers leave out fields, or write `null`.

@@ -1,4 +1,4 @@
-//! The headers that name the user of a request to an extension server.
+//! The headers that identify the user to an extension server.
 
 use axum::{
     body::Body,
@@ -13,7 +13,7 @@ use crate::{
 /// The user of the servers' own requests, as in Kubernetes.
 const AGGREGATOR: &str = "system:kube-aggregator";
 
-/// A request of the server itself to an extension server, for JSON.
+/// A request from the server itself to an extension server, accepting JSON.
 pub fn as_aggregator(method: Method, target: &str) -> Result<Request, Failure> {
     let request = Request::builder().method(method).uri(target);
     let request = request.header(header::ACCEPT, "application/json").body(Body::empty());
@@ -45,7 +45,7 @@ pub(super) fn on_behalf_of(user: &User, request: Request) -> Result<Request, Fai
     Ok(forwarded)
 }
 
-/// Whether a header says who asks. Some servers read `_` in a name as `-`.
+/// Whether a header identifies the caller. Some servers treat `_` in a name as `-`.
 fn is_credential(name: &HeaderName) -> bool {
     let name = name.as_str().replace('_', "-");
     name == "authorization" || name.starts_with("x-remote-") || name.starts_with("impersonate-")
@@ -72,7 +72,7 @@ fn name_user(user: &User, headers: &mut HeaderMap) -> Result<(), Failure> {
     })
 }
 
-/// Percent-encodes what the name of a header cannot carry, which includes upper case.
+/// Percent-encodes characters that a header name cannot carry, including uppercase letters.
 fn escaped(key: &str) -> String {
     let one = |byte: u8| match byte {
         b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' => char::from(byte).to_string(),

@@ -1,9 +1,9 @@
-//! API aggregation: requests for groups that extension servers serve.
+//! API aggregation: proxies requests for groups served by extension servers.
 //!
-//! In: an authenticated and authorized request, and the APIServices of the View. Out: the answer of
-//! the extension server, which gets the user in headers ([`identity`]). [`catalog`] has the
-//! resources of these servers for discovery. Never here: connections, certificates and the checks
-//! of availability, which `server::leader_tasks::aggregation` does.
+//! In: an authenticated and authorized request, and the APIServices in the View. Out: the response
+//! of the extension server, which receives the user in headers ([`identity`]). [`catalog`] lists
+//! these servers' resources for discovery. Not here: connections, certificates and availability
+//! checks, which are in `server::leader_tasks::aggregation`.
 
 pub(crate) mod catalog;
 mod identity;
@@ -30,8 +30,7 @@ use crate::{
     streams::{self, strip_hop_by_hop},
 };
 
-/// The extension server for a path, or the reason why it cannot be asked; `None` for a path that
-/// this server answers itself.
+/// The extension server for a path, or why it is unavailable; `None` for a path served locally.
 pub fn route(view: &View, path: &str) -> Option<Result<ExtensionServer, Failure>> {
     let mut segments = path.strip_prefix("/apis/")?.split('/');
     let (group, version) = (segments.next()?, segments.next()?);
@@ -42,12 +41,12 @@ pub fn route(view: &View, path: &str) -> Option<Result<ExtensionServer, Failure>
         return None;
     }
     if !kinds::is_extension_available(registration) {
-        // The built-in metrics answer in place of their replacement.
+        // The built-in metrics API is served while its replacement is unavailable.
         let text = format!("service unavailable: see `kubectl describe apiservice {name}`");
         return (name != kinds::METRICS_API_SERVICE).then(|| Err(Failure::unavailable(text)));
     }
     if !is_unambiguous(path) {
-        let text = "the path has an empty segment, a segment of dots or an escaped slash";
+        let text = "the path contains an empty segment, a dot segment or an escaped slash";
         return Some(Err(Failure::bad_request(text)));
     }
     Some(Ok(server))
@@ -62,7 +61,7 @@ fn is_unambiguous(path: &str) -> bool {
     })
 }
 
-/// Passes a request on, and returns the answer as a stream.
+/// Forwards a request and streams the response.
 pub(crate) async fn proxy(
     api: &Api,
     server: &ExtensionServer,
@@ -79,13 +78,14 @@ pub(crate) async fn proxy(
         Failure::of(StatusCode::BAD_GATEWAY, "InternalError", text)
     };
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let client = client.ok_or_else(|| bad_gateway("switched protocols without a request"))?;
+        let client =
+            client.ok_or_else(|| bad_gateway("switched protocols without an upgrade request"))?;
         streams::join(client, hyper::upgrade::on(&mut answer), guards);
         return Ok(answer.map(|_| Body::empty()));
     }
     // A client would follow a redirect with its credentials.
     if answer.status().is_redirection() && answer.headers().contains_key(header::LOCATION) {
-        return Err(bad_gateway("answered with a redirect, which is not passed on"));
+        return Err(bad_gateway("returned a redirect, which is not forwarded"));
     }
     strip_hop_by_hop(answer.headers_mut());
     Ok(answer)

@@ -41,7 +41,7 @@ fn passed() -> Value {
     json!({ "type": "Available", "status": "True", "reason": "Passed", "message": "all checks passed" })
 }
 
-/// The headers that say who asks, one in each line.
+/// The identity headers, one per line.
 fn identity(headers: &HeaderMap) -> String {
     let ours = headers.iter().filter(|(name, _)| {
         ["remote", "imperson", "authorization"].iter().any(|part| name.as_str().contains(part))
@@ -113,7 +113,7 @@ async fn read(backend: &Arc<Fake>, target: &str) -> (u16, String) {
     send(backend, request("GET", target, &[], "")).await
 }
 
-/// The answer to a request that must succeed.
+/// The response to a request that must succeed.
 async fn done(backend: &Arc<Fake>, method: &str, target: &str, media: &str, body: Value) -> Value {
     let media = format!("application/{media}");
     let body = if body.is_null() { String::new() } else { body.to_string() };
@@ -269,7 +269,7 @@ async fn only_the_metrics_of_the_built_in_groups_can_be_replaced() {
     ] {
         let body = registration(group, version).to_string();
         let (code, text) = send(&backend, request("POST", SERVICES, &json, &body)).await;
-        assert!(code == 422 && text.contains("serves this group itself"), "{group}: {text}");
+        assert!(code == 422 && text.contains("this API group is built in"), "{group}: {text}");
     }
     let metrics = format!("{SERVICES}/{}", kinds::METRICS_API_SERVICE);
     assert_eq!(send(&backend, request("DELETE", &metrics, &[], "")).await.0, 403);

@@ -17,13 +17,14 @@ use crate::{
     codec, failure::FailureReason, fairness, request::decoded,
 };
 
-/// Most bytes of a body that is written; larger ones are left out, and an annotation says so.
+/// Maximum size of a logged body in bytes; larger bodies are omitted, and an annotation records
+/// that.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// Most bytes of a path with its query that an event holds.
+/// Maximum size of the path and query in an event, in bytes.
 const URI_BYTES_MAX: usize = 8 << 10;
 
-/// Most bytes of a `User-Agent` header that an event holds, as in Kubernetes.
+/// Maximum size of the `User-Agent` header in an event, in bytes, as in Kubernetes.
 const AGENT_BYTES_MAX: usize = 1024;
 
 /// The text that replaces a secret value.
@@ -35,7 +36,7 @@ const SECRET_WORDS: [&str; 6] = ["token", "password", "passwd", "secret", "signa
 /// Kinds whose objects carry credentials.
 const SECRET_KINDS: [&str; 4] = ["Secret", "ConfigMap", "TokenRequest", "TokenReview"];
 
-/// How much of a request is written.
+/// How much of a request is logged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AuditLevel {
     /// The user, the request, the time and the result.
@@ -48,20 +49,20 @@ pub enum AuditLevel {
 /// The stage of a request at which an event is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// The request has arrived, and its handler has not begun.
+    /// The request has arrived, and its handler has not started.
     RequestReceived,
-    /// The head of a long answer is sent; its body follows.
+    /// The headers of a long-running response were sent; the body follows.
     ResponseStarted,
-    /// The answer is complete.
+    /// The response is complete.
     ResponseComplete,
     /// The handler panicked.
     Panic,
 }
 
-/// The facts of a request when it comes in.
+/// The details of a request on arrival.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct RequestFacts {
-    /// The value of the answer's `Audit-Id`.
+    /// The `Audit-Id` of the response.
     pub(super) id: String,
     pub(super) info: RequestInfo,
     /// Path and query.
@@ -82,18 +83,18 @@ pub(super) struct RequestBody {
     pub(super) bytes: Bytes,
 }
 
-/// The effect of a request that path and body do not show: which node joined, for example. In the
-/// extensions of an answer.
+/// An effect of a request that its path and body do not show, such as which node joined. Stored in
+/// the response extensions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Deed(pub String);
 
-/// The facts of the answer.
+/// The details of the response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct AnswerFacts {
+pub(super) struct ResponseDetails {
     pub(super) code: u16,
     /// The reason why the request failed.
     pub(super) failure: Option<FailureReason>,
-    /// The decision of access control.
+    /// The authorization decision.
     pub(super) decision: Option<Decision>,
     pub(super) deed: Option<Deed>,
 }
@@ -123,17 +124,17 @@ impl RequestFacts {
         }
     }
 
-    /// Whether an event is written before the handler begins: a command in a container may end the
-    /// server before it can write the event.
-    pub(super) fn is_told_early(&self) -> bool {
+    /// Whether an event is written before the handler starts: a command in a container could stop
+    /// the server before it writes the event.
+    pub(super) fn is_logged_early(&self) -> bool {
         let acts = ["exec", "attach", "portforward", "proxy"];
         let of = |resource: &ResourceInfo| acts.contains(&resource.subresource.as_str());
         self.info.resource.as_ref().is_some_and(of)
     }
 }
 
-impl AnswerFacts {
-    /// Reads an answer.
+impl ResponseDetails {
+    /// Reads a response.
     pub(super) fn of(response: &Response) -> Self {
         let extensions = response.extensions();
         Self {
@@ -150,9 +151,10 @@ impl AnswerFacts {
 pub(super) fn event(
     request: &RequestFacts,
     sent: Option<&RequestBody>,
-    answer: Option<&AnswerFacts>,
+    answer: Option<&ResponseDetails>,
     level: AuditLevel,
-    (stage, at): (Stage, Timestamp),
+    stage: Stage,
+    at: Timestamp,
 ) -> Option<Value> {
     if fairness::is_health(&request.info) || is_event(&request.info) {
         return None;
@@ -226,7 +228,7 @@ fn is_secret(info: &RequestInfo) -> bool {
     })
 }
 
-/// Whether an object that is, or may hold, a credential stands anywhere in a body.
+/// Whether a body contains, at any depth, an object that is or may contain a credential.
 fn holds_secret(value: &Value) -> bool {
     match value {
         Value::Object(map) => {
@@ -259,8 +261,8 @@ fn user(user: &User) -> Value {
     value
 }
 
-/// The object of the request. The body of a new object has the name and the UID that the path
-/// lacks.
+/// The object of the request. For a new object, the name and UID come from the body, since the path
+/// has neither.
 fn reference(resource: &ResourceInfo, verb: &str, body: Option<&Value>) -> Value {
     let body = body.filter(|_| matches!(verb, "create" | "update"));
     let meta = |name: &str| {
@@ -287,7 +289,7 @@ fn reference(resource: &ResourceInfo, verb: &str, body: Option<&Value>) -> Value
 }
 
 /// The result of the request, without the message when that may quote a secret body.
-fn status(answer: &AnswerFacts, secret: bool) -> Value {
+fn status(answer: &ResponseDetails, secret: bool) -> Value {
     let mut status = json!({ "metadata": {}, "code": answer.code });
     if let Some(failure) = &answer.failure {
         status["status"] = "Failure".into();
@@ -313,7 +315,7 @@ fn redacted(uri: &str) -> String {
     format!("{path}?{}", pairs.join("&"))
 }
 
-/// The beginning of a text, with a mark when the rest is cut off.
+/// Truncates a text, and marks it if truncated.
 fn cut(text: &str, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text.to_owned();

@@ -18,17 +18,17 @@ use tokio::sync::mpsc;
 
 use super::event::AuditLevel;
 
-/// Most events that wait for the disk. Events with bodies have up to 64 KiB each, so this bounds
-/// memory; events without bodies bridge a pause of the disk for a thousand requests.
+/// Maximum number of events queued for the disk. Events with bodies take up to 64 KiB each, so this
+/// bounds memory; without bodies, the queue absorbs a disk stall of a thousand requests.
 const QUEUE_EVENTS_MAX: usize = 1024;
 
-/// Milliseconds that a request waits for room in a full queue before its event counts as lost.
+/// Milliseconds a request waits for space in a full queue before its event is dropped.
 const QUEUE_WAIT_MS_MAX: u64 = 100;
 
-/// Most events that are written at once.
+/// Maximum number of events per write.
 const BATCH_EVENTS_MAX: usize = 128;
 
-/// The owner alone may read the file.
+/// Only the owner can read the file.
 const MODE: u32 = 0o600;
 
 /// The path and the limits of the file.
@@ -36,11 +36,11 @@ const MODE: u32 = 0o600;
 pub struct AuditSettings {
     /// The file that events are appended to.
     pub file: PathBuf,
-    /// How much of a request is written.
+    /// How much of a request is logged.
     pub level: AuditLevel,
-    /// Size in bytes at which the file is renamed and a new file begins.
+    /// Size in bytes at which the file is rotated.
     pub file_bytes_max: u64,
-    /// The number of renamed files that are kept.
+    /// The number of rotated files to keep.
     pub files_kept: usize,
 }
 
@@ -58,7 +58,7 @@ struct Queue {
 struct Counts {
     events: AtomicU64,
     lost: AtomicU64,
-    /// Whether the newest event was lost: then requests no longer wait for room.
+    /// Whether the latest event was dropped; if so, requests no longer wait for queue space.
     losing: AtomicBool,
 }
 
@@ -73,8 +73,8 @@ impl Audit {
         self.0.is_some()
     }
 
-    /// Opens the file and starts the thread that writes to it; the thread ends with the last clone.
-    /// An error when the file cannot be opened.
+    /// Opens the file and starts the writer thread, which exits when the last clone is dropped.
+    /// Fails if the file cannot be opened.
     pub fn open(settings: AuditSettings) -> io::Result<Self> {
         let (lines, queue) = mpsc::channel(QUEUE_EVENTS_MAX);
         let (level, counts) = (settings.level, Arc::new(Counts::default()));
@@ -89,7 +89,7 @@ impl Audit {
         self.0.as_ref().map(|queue| queue.level)
     }
 
-    /// Queues an event for the file; waits up to 100 ms for room.
+    /// Queues an event for the file; waits up to 100 ms for space.
     pub(super) async fn write(&self, event: &Value) {
         let Some(queue) = &self.0 else { return };
         queue.counts.events.fetch_add(1, Ordering::Relaxed);
@@ -97,7 +97,7 @@ impl Audit {
         let wait = Duration::from_millis(if losing { 0 } else { QUEUE_WAIT_MS_MAX });
         match tokio::time::timeout(wait, queue.lines.reserve()).await {
             Ok(Ok(permit)) => permit.send(format!("{event}\n")),
-            _ => queue.counts.lose(1, "the file is written too slowly"),
+            _ => queue.counts.lose(1, "writes to the file are too slow"),
         }
     }
 
@@ -106,7 +106,7 @@ impl Audit {
         let Some(queue) = &self.0 else { return };
         queue.counts.events.fetch_add(1, Ordering::Relaxed);
         if queue.lines.try_send(format!("{event}\n")).is_err() {
-            queue.counts.lose(1, "the file is written too slowly");
+            queue.counts.lose(1, "writes to the file are too slow");
         }
     }
 
@@ -127,7 +127,11 @@ impl Counts {
     fn lose(&self, events: u64, why: &str) {
         self.lost.fetch_add(events, Ordering::Relaxed);
         if !self.losing.swap(true, Ordering::Relaxed) {
-            tracing::error!(event = "audit events lost", why, "the audit log has gaps from here");
+            tracing::error!(
+                event = "audit events lost",
+                why,
+                "the audit log is incomplete from this point"
+            );
         }
     }
 
@@ -188,7 +192,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Renames the file to `.1`, and `.1` to `.2`, and begins a new one.
+    /// Renames the file to `.1`, and `.1` to `.2`, and starts a new one.
     fn rotate(&mut self) -> io::Result<()> {
         let path = &self.settings.file;
         for n in (1..self.settings.files_kept).rev() {
@@ -224,7 +228,7 @@ fn moved(from: &Path, to: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 impl Audit {
-    /// An audit log whose queue has room for a single event and is never emptied.
+    /// An audit log whose queue holds a single event and is never drained.
     pub(super) fn stuck() -> (Self, mpsc::Receiver<String>) {
         let (lines, queue) = mpsc::channel(1);
         let (level, counts) = (AuditLevel::Metadata, Arc::new(Counts::default()));

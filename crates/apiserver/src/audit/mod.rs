@@ -1,10 +1,9 @@
-//! The audit log: the requests to this server, their users and their results.
+//! The audit log: requests to this server, their users and their results.
 //!
-//! In: requests that [`authn`](super::authn) has seen, and their answers. Out: lines of JSON in
-//! Kubernetes' format, in the file that the configuration names. [`mod@event`] decides what is
-//! written, and is pure; [`mod@file`] writes it. A request never fails because of its line: when
-//! the file cannot be written, the lines are lost, counted and reported. Never here: bodies that
-//! carry credentials.
+//! In: requests that passed through [`authn`](super::authn), and their responses. Out: JSON lines
+//! in Kubernetes' format, in the configured file. [`mod@event`] decides what is logged, and is
+//! pure; [`mod@file`] writes it. Auditing never fails a request: if the file cannot be written, the
+//! lines are dropped, counted and reported. Bodies that carry credentials are never logged.
 
 mod event;
 mod file;
@@ -31,14 +30,14 @@ use futures_util::FutureExt;
 pub use event::{AuditLevel, Deed};
 pub use file::{Audit, AuditSettings};
 
-use self::event::{AnswerFacts, RequestBody, RequestFacts, Stage};
+use self::event::{RequestBody, RequestFacts, ResponseDetails, Stage};
 use super::{
     Api, Backend, Failure, User,
     fairness::Class,
     gate::{StreamGuards, until_over},
 };
 
-/// The facts of one request so far. Dropping the record writes the request's last event, if it is
+/// The details of one request so far. Dropping the record writes the request's final event if it is
 /// still missing: at the end of a stream, or when the client disconnects.
 pub(super) struct Record {
     audit: Audit,
@@ -46,7 +45,7 @@ pub(super) struct Record {
     backend: Arc<dyn Backend>,
     request: RequestFacts,
     sent: OnceLock<RequestBody>,
-    answer: OnceLock<AnswerFacts>,
+    answer: OnceLock<ResponseDetails>,
     over: AtomicBool,
 }
 
@@ -68,7 +67,7 @@ impl Record {
 
     fn event(&self, stage: Stage) -> Option<serde_json::Value> {
         let (sent, answer) = (self.sent.get(), self.answer.get());
-        event::event(&self.request, sent, answer, self.level, (stage, self.backend.now()))
+        event::event(&self.request, sent, answer, self.level, stage, self.backend.now())
     }
 
     async fn write(&self, stage: Stage) {
@@ -93,7 +92,7 @@ impl Drop for Record {
     }
 }
 
-/// Audits a request and its end. A handler that panics is answered with 500.
+/// Audits a request and its completion. A handler panic returns 500.
 pub(super) async fn record<F: Future<Output = Response>>(
     api: &Api,
     mut request: Request,
@@ -103,7 +102,7 @@ pub(super) async fn record<F: Future<Output = Response>>(
         return caught(request, next).await.unwrap_or_else(IntoResponse::into_response);
     };
     let long = Class::of(&record.request.info).is_long();
-    if record.request.is_told_early() {
+    if record.request.is_logged_early() {
         record.write(Stage::RequestReceived).await;
     }
     request.extensions_mut().insert(record.clone());
@@ -112,7 +111,7 @@ pub(super) async fn record<F: Future<Output = Response>>(
         Ok(response) => (response, Stage::ResponseComplete),
         Err(panic) => (panic.into_response(), Stage::Panic),
     };
-    record.answer.get_or_init(|| AnswerFacts::of(&response));
+    record.answer.get_or_init(|| ResponseDetails::of(&response));
     let goes_on = [StatusCode::OK, StatusCode::SWITCHING_PROTOCOLS].contains(&response.status());
     if long && goes_on {
         record.write(Stage::ResponseStarted).await;
@@ -130,11 +129,13 @@ async fn caught<F: Future<Output = Response>>(
     let (method, uri) = (request.method().clone(), request.uri().clone());
     AssertUnwindSafe(next(request)).catch_unwind().await.map_err(|_| {
         tracing::error!(event = "request panicked", %method, path = uri.path());
-        Failure::internal("the server erred while it answered: its log says where")
+        Failure::internal(
+            "internal error while handling the request; see the server log for details",
+        )
     })
 }
 
-/// Audits and answers a request that failed authentication. `user` is the user, if known.
+/// Audits and responds to a request that failed authentication. `user` is the user, if known.
 pub(super) async fn refused(
     api: &Api,
     mut request: Request,
@@ -146,7 +147,7 @@ pub(super) async fn refused(
     }
     let response = failure.into_response();
     if let Some(record) = Record::of(api, &request) {
-        record.answer.get_or_init(|| AnswerFacts::of(&response));
+        record.answer.get_or_init(|| ResponseDetails::of(&response));
         record.end(Stage::ResponseComplete).await;
     }
     response

@@ -12,7 +12,7 @@ use tower::ServiceExt;
 
 use super::{
     Audit, AuditLevel, AuditSettings,
-    event::{AnswerFacts, Deed, RequestBody, RequestFacts, Stage, event},
+    event::{Deed, RequestBody, RequestFacts, ResponseDetails, Stage, event},
 };
 use crate::{
     Peer, RequestInfo, User,
@@ -25,7 +25,7 @@ use crate::{
 /// A word that must not be in any log.
 const CANARY: &str = "hunter2-c4n4ry";
 
-/// Longest wait for an event that should happen at once.
+/// Timeout for something that should happen immediately.
 const SOON: Duration = Duration::from_secs(20);
 
 fn request_facts(method: &str, uri: &str) -> RequestFacts {
@@ -47,12 +47,13 @@ fn sent(value: &Value) -> RequestBody {
     RequestBody { media: "application/json".into(), bytes: Bytes::from(value.to_string()) }
 }
 
-fn answer(code: u16) -> AnswerFacts {
+fn answer(code: u16) -> ResponseDetails {
     let decision = Decision { allowed: true, reason: "RBAC: allowed".into() };
-    AnswerFacts { code, failure: None, decision: Some(decision), deed: None }
+    ResponseDetails { code, failure: None, decision: Some(decision), deed: None }
 }
 
-const END: (Stage, Timestamp) = (Stage::ResponseComplete, Timestamp(1_790_000_000_223));
+const END: Stage = Stage::ResponseComplete;
+const ENDED_AT: Timestamp = Timestamp(1_790_000_000_223);
 
 fn check(event: &Option<Value>, expected: Expect) {
     let text = event.as_ref().map_or("nothing".to_owned(), |event| format!("{event:#}"));
@@ -65,7 +66,14 @@ fn audit_event_records_user_object_time_and_response() {
         request_facts("PUT", "/apis/apps/v1/namespaces/shop/deployments/web/status?dryRun=All");
     request.seen_as = Some(User::anonymous());
     let body = json!({"kind": "Deployment", "metadata": {"resourceVersion": "41", "uid": "u"}});
-    let event = event(&request, Some(&sent(&body)), Some(&answer(200)), AuditLevel::Metadata, END);
+    let event = event(
+        &request,
+        Some(&sent(&body)),
+        Some(&answer(200)),
+        AuditLevel::Metadata,
+        END,
+        ENDED_AT,
+    );
     check(
         &event,
         expect![[r#"
@@ -121,9 +129,10 @@ fn audit_event_records_user_object_time_and_response() {
 #[test]
 fn audit_records_failure_reasons_and_the_start_of_streams() {
     let request = request_facts("POST", "/api/v1/namespaces/shop/pods/web-1/exec?command=sh");
-    assert!(request.is_told_early());
-    let early = (Stage::RequestReceived, request.at);
-    let early = event(&request, None, None, AuditLevel::Request, early).unwrap();
+    assert!(request.is_logged_early());
+    let early =
+        event(&request, None, None, AuditLevel::Request, Stage::RequestReceived, request.at)
+            .unwrap();
     assert_eq!(
         (&early["stage"], &early["responseStatus"]),
         (&json!("RequestReceived"), &json!(null))
@@ -131,13 +140,13 @@ fn audit_records_failure_reasons_and_the_start_of_streams() {
     assert_eq!(early["objectRef"]["subresource"], "exec");
     let failure =
         FailureReason { reason: "Forbidden", message: "pods \"web-1\" is forbidden".into() };
-    let answer = AnswerFacts {
+    let answer = ResponseDetails {
         code: 403,
         failure: Some(failure),
         decision: Some(Decision::default()),
         deed: None,
     };
-    let event = event(&request, None, Some(&answer), AuditLevel::Request, END).unwrap();
+    let event = event(&request, None, Some(&answer), AuditLevel::Request, END, ENDED_AT).unwrap();
     check(
         &Some(json!([event["responseStatus"], event["annotations"]])),
         expect![[r#"
@@ -166,11 +175,24 @@ fn health_checks_and_event_writes_are_not_audited() {
         ("POST", "/api/v1/namespaces/a/events"),
         ("PATCH", "/apis/events.k8s.io/v1/namespaces/a/events/x"),
     ] {
-        let event =
-            event(&request_facts(method, uri), None, Some(&answer(200)), AuditLevel::Request, END);
+        let event = event(
+            &request_facts(method, uri),
+            None,
+            Some(&answer(200)),
+            AuditLevel::Request,
+            END,
+            ENDED_AT,
+        );
         assert_eq!(event, None, "{method} {uri}");
     }
-    let hook = event(&request_facts("POST", "/hooks/git"), None, None, AuditLevel::Metadata, END);
+    let hook = event(
+        &request_facts("POST", "/hooks/git"),
+        None,
+        None,
+        AuditLevel::Metadata,
+        END,
+        ENDED_AT,
+    );
     assert!(hook.is_some());
 }
 
@@ -180,8 +202,9 @@ fn request_level_audit_logs_bodies_but_never_credentials() {
     let pods = request_facts("POST", "/api/v1/namespaces/a/pods");
     let of = |request: &RequestFacts, body: &Value, level| {
         let failure = FailureReason { reason: "Invalid", message: format!("{CANARY} is invalid") };
-        let answer = AnswerFacts { code: 422, failure: Some(failure), decision: None, deed: None };
-        event(request, Some(&sent(body)), Some(&answer), level, END).unwrap()
+        let answer =
+            ResponseDetails { code: 422, failure: Some(failure), decision: None, deed: None };
+        event(request, Some(&sent(body)), Some(&answer), level, END, ENDED_AT).unwrap()
     };
     let written = of(&pods, &pod, AuditLevel::Request);
     assert_eq!((&written["requestObject"], &written["level"]), (&pod, &json!("Request")));
@@ -207,13 +230,14 @@ fn request_level_audit_logs_bodies_but_never_credentials() {
         assert_eq!(event["level"], "Metadata", "{method} {uri}");
     }
     let broken = RequestBody { media: "application/json".into(), bytes: CANARY.into() };
-    let answer = AnswerFacts {
+    let answer = ResponseDetails {
         code: 422,
         failure: Some(FailureReason { reason: "", message: CANARY.into() }),
         decision: None,
         deed: None,
     };
-    let event = event(&pods, Some(&broken), Some(&answer), AuditLevel::Request, END).unwrap();
+    let event =
+        event(&pods, Some(&broken), Some(&answer), AuditLevel::Request, END, ENDED_AT).unwrap();
     assert!(!event.to_string().contains(CANARY), "what cannot be read may be anything");
 }
 
@@ -221,13 +245,13 @@ fn request_level_audit_logs_bodies_but_never_credentials() {
 fn long_values_are_truncated_and_secrets_are_redacted() {
     let long = json!({"kind": "Pod", "spec": {"x": "y".repeat(70_000)}});
     let pods = request_facts("POST", "/api/v1/namespaces/a/pods");
-    let cut = event(&pods, Some(&sent(&long)), None, AuditLevel::Request, END).unwrap();
+    let cut = event(&pods, Some(&sent(&long)), None, AuditLevel::Request, END, ENDED_AT).unwrap();
     assert_eq!(cut["annotations"]["audit.k8s.io/truncated"], "true");
     assert_eq!(cut["requestObject"], json!(null));
     let mut many =
         request_facts("GET", &format!("/api/v1/pods?labelSelector={}", "ä".repeat(9000)));
     many.agent = "a".repeat(2000);
-    let cut = event(&many, None, None, AuditLevel::Request, END).unwrap();
+    let cut = event(&many, None, None, AuditLevel::Request, END, ENDED_AT).unwrap();
     for name in ["requestURI", "userAgent"] {
         assert!(cut[name].as_str().unwrap().ends_with("...TRUNCATED"), "{name}");
     }
@@ -241,7 +265,8 @@ fn long_values_are_truncated_and_secrets_are_redacted() {
         ("/x?token", "/x?token"),
     ] {
         let event =
-            event(&request_facts("GET", uri), None, None, AuditLevel::Metadata, END).unwrap();
+            event(&request_facts("GET", uri), None, None, AuditLevel::Metadata, END, ENDED_AT)
+                .unwrap();
         assert_eq!(event["requestURI"], shown);
     }
 }
@@ -272,8 +297,8 @@ async fn lines(file: &Path, count: usize) -> Vec<Value> {
     }
 }
 
-/// No content of a Secret is in the log, whatever the request; the log still has the user, under
-/// the id that the answer carries.
+/// No request leaks Secret data into the log; the log still records the user, under the id in the
+/// response.
 #[tokio::test]
 async fn audit_log_records_requests_without_secret_data() {
     let dir = tempfile::tempdir().unwrap();
@@ -337,8 +362,7 @@ async fn audit_log_records_requests_without_secret_data() {
     assert_eq!(mode & 0o777, 0o600);
 }
 
-/// Refused requests are audited too: those with a wrong token, and those with a forbidden
-/// impersonation.
+/// Rejected requests are audited too: invalid tokens and forbidden impersonation.
 #[tokio::test]
 async fn rejected_tokens_and_impersonations_are_audited() {
     let dir = tempfile::tempdir().unwrap();
@@ -437,7 +461,7 @@ fn audit_log_rotates_at_its_size_limit() {
     assert!(Audit::open(settings(&dir.path().join("no/such/folder"))).is_err());
 }
 
-/// A handler that panics gives an answer and an event.
+/// A handler panic produces a response and an event.
 #[tokio::test]
 async fn handler_panic_returns_500_and_is_audited() {
     let dir = tempfile::tempdir().unwrap();
@@ -458,19 +482,26 @@ async fn handler_panic_returns_500_and_is_audited() {
 #[test]
 fn handler_supplied_action_is_recorded_as_an_annotation() {
     let deed = Some(Deed("a server joined with token abcdef".into()));
-    let answer = AnswerFacts { deed, ..answer(200) };
+    let answer = ResponseDetails { deed, ..answer(200) };
     let event =
-        event(&RequestFacts::default(), None, Some(&answer), AuditLevel::Metadata, END).unwrap();
+        event(&RequestFacts::default(), None, Some(&answer), AuditLevel::Metadata, END, ENDED_AT)
+            .unwrap();
     assert_eq!(event["annotations"]["mainstay.io/deed"], "a server joined with token abcdef");
 }
 
-/// HTTP/1 names a path, HTTP/2 the whole address: the log has one form for both.
+/// HTTP/1 sends a path and HTTP/2 the full URL; the log uses one form for both.
 #[test]
 fn request_uri_is_path_and_query_for_http1_and_http2() {
     for uri in ["/api/v1/pods?limit=1", "https://10.0.0.1:6443/api/v1/pods?limit=1"] {
         let request = axum::http::Request::get(uri).body(axum::body::Body::empty()).unwrap();
-        let event =
-            event(&RequestFacts::of(&request, END.1), None, None, AuditLevel::Metadata, END);
+        let event = event(
+            &RequestFacts::of(&request, ENDED_AT),
+            None,
+            None,
+            AuditLevel::Metadata,
+            END,
+            ENDED_AT,
+        );
         assert_eq!(event.unwrap()["requestURI"], "/api/v1/pods?limit=1");
     }
 }

@@ -1,9 +1,9 @@
-//! The parts of access control that other layers read: the open paths, and the result.
+//! The parts of authorization that other layers use: the public paths and the decision.
 
 /// Paths that need no user: health, version, and hooks, whose signature the server checks.
 const OPEN: [&str; 5] = ["/healthz", "/livez", "/readyz", "/version", "/hooks/git"];
 
-/// Whether a path answers requests without a user.
+/// Whether a path allows unauthenticated requests.
 pub(crate) fn is_open(path: &str) -> bool {
     let below = |open: &&str| {
         path.strip_prefix(*open).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -11,7 +11,7 @@ pub(crate) fn is_open(path: &str) -> bool {
     OPEN.iter().any(below)
 }
 
-/// The decision on an action, and its reason. In the extensions of an answer.
+/// The authorization decision and its reason. Stored in the response extensions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Decision {
     pub(crate) allowed: bool,

@@ -14,8 +14,8 @@ use crate::{Failure, ResourceInfo, User};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Lets a user write a role or a binding that gives no more rights than the user has or may give;
-/// always allows other kinds.
+/// Allows writing a role or binding only if it grants no permissions beyond those the user has or
+/// is allowed to grant; always allows other kinds.
 pub(crate) fn may_grant(
     view: &View,
     user: &User,
@@ -28,8 +28,8 @@ pub(crate) fn may_grant(
     let key = object.key();
     let (namespace, name) = (key.namespace.as_str(), key.name.as_str());
     let missing = if let Some(role) = object.view::<ClusterRole>() {
-        // An aggregated role gets the rules of roles that are selected later: only a user with all
-        // rights may write it.
+        // An aggregated role gains the rules of roles selected later, so only a user with all
+        // permissions can write it.
         match role.aggregation_rule {
             Some(_) => missing(view, user, "", &[escalation::everything()]),
             None => missing(view, user, "", role.rules.as_deref().unwrap_or_default()),
@@ -85,7 +85,7 @@ fn asks(view: &View, user: &User, verb: &str, plural: &str, namespace: &str, nam
     may(view, &Action { user, verb, target: Target::Resource(&resource, "") })
 }
 
-/// The parts of `rules` that a user lacks: one verb, group, resource and name each.
+/// The parts of `rules` that a user is missing: one verb, group, resource and name each.
 fn missing(view: &View, user: &User, namespace: &str, rules: &[PolicyRule]) -> Vec<PolicyRule> {
     if user.is_in(super::MASTERS) {
         return Vec::new();

@@ -1,10 +1,10 @@
-//! Access control: whether a user may do what a request asks for.
+//! Authorization: whether a user is allowed to make a request.
 //!
-//! In: a [`User`], the action that a request asks for, and a View. Out: nothing, or Kubernetes'
-//! 403. Called by the layer before the handlers, by the reviews and by admission. All code here is
-//! pure. Members of `system:masters` may do everything; [`node`] judges nodes, and the roles of
-//! [`rbac`] judge all users. Never here: authentication, or which fields of an object a user may
-//! write.
+//! In: a [`User`], the requested action, and a View. Out: nothing, or a Kubernetes-style 403.
+//! Called by the layer in front of the handlers, by reviews and by admission. All code here is
+//! pure. Members of `system:masters` can do everything; [`node`] authorizes nodes, and the roles in
+//! [`rbac`] apply to all users. Not here: authentication, and which fields of an object a user
+//! can write.
 
 mod decision;
 mod escalation;
@@ -36,7 +36,7 @@ use super::{
 /// The group whose members may do everything, as in Kubernetes.
 pub(super) const MASTERS: &str = "system:masters";
 
-/// An action that a user asks for.
+/// An action that a user requests.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Action<'a> {
     pub(super) user: &'a User,
@@ -68,7 +68,7 @@ impl<'a> Target<'a> {
     }
 }
 
-/// Passes an allowed request on, or answers 403.
+/// Passes an allowed request on, or returns 403.
 pub(super) async fn authorize<F: Future<Output = Response>>(
     api: &Api,
     info: &RequestInfo,
@@ -79,12 +79,12 @@ pub(super) async fn authorize<F: Future<Output = Response>>(
     let view = api.view();
     let allowed = match request.extensions().get::<User>() {
         Some(user) => judge(&view, user, info, query).map(|()| {
-            let is_asked = api.audit.level().is_some();
-            if is_asked { reason(&view, user, info, query) } else { String::new() }
+            let needs_survivor_report = api.audit.level().is_some();
+            if needs_survivor_report { reason(&view, user, info, query) } else { String::new() }
         }),
         None => Err(unauthorized()),
     };
-    // The answer may take long; the task has its own view.
+    // The response may take a long time; the task has its own view.
     drop(view);
     let (mut response, decision) = match allowed {
         Ok(reason) => (next(request).await, Decision { allowed: true, reason }),
@@ -129,7 +129,7 @@ fn requested(raw: &ResourceInfo, verb: &str, query: &Query) -> Result<ResourceIn
     Ok(resource)
 }
 
-/// Whether a user may do what a request asks for.
+/// Whether a user is allowed to make a request.
 pub(super) fn judge(
     view: &View,
     user: &User,
@@ -153,7 +153,7 @@ pub(super) fn judge(
     if may(view, &action) { Ok(()) } else { Err(refusal(user, info.verb, &resource)) }
 }
 
-/// Refuses, with 403, an action that a request needs besides its own.
+/// Checks an additional permission that a request needs; returns 403 if it is denied.
 pub(super) fn demand(
     view: &View,
     user: &User,
@@ -225,7 +225,7 @@ pub(super) fn questions(wanted: &User) -> Vec<ResourceInfo> {
         }
     };
     const AUTHENTICATION: &str = "authentication.k8s.io";
-    // A group that every user has gives no more rights.
+    // A group that every user has grants no additional permissions.
     let (account, follows) = match wanted.service_account() {
         Some((namespace, name)) => (
             ask("", "serviceaccounts", "", namespace, name),

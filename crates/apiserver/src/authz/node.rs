@@ -1,4 +1,4 @@
-//! The rights of a node: reading the objects that its own pods need, and writing itself and the
+//! Node authorization: a node can read the objects its pods need, and write its own object and the
 //! status of its pods (kubernetes.io/docs/reference/access-authn-authz/node).
 
 use k8s_openapi::api::{
@@ -53,7 +53,7 @@ pub(super) fn may(view: &View, action: &Action<'_>) -> bool {
         }
         // Admission compares a new request with its pod.
         ("certificates.k8s.io", "podcertificaterequests", "") => {
-            action.verb == "create" || action.verb == "get" && asked_by(view, info, node)
+            action.verb == "create" || action.verb == "get" && is_requested_by(view, info, node)
         }
         ("certificates.k8s.io", "certificatesigningrequests", "") => {
             matches!(action.verb, "create" | "get" | "list" | "watch")
@@ -66,8 +66,8 @@ pub(super) fn may(view: &View, action: &Action<'_>) -> bool {
     }
 }
 
-/// Whether the node asked for this certificate of a pod.
-fn asked_by(view: &View, info: &ResourceInfo, node: &str) -> bool {
+/// Whether the node created this pod certificate request.
+fn is_requested_by(view: &View, info: &ResourceInfo, node: &str) -> bool {
     let request = view.get::<PodCertificateRequest>(&info.namespace, &info.name);
     request.is_some_and(|request| request.spec.node_name == node)
 }
@@ -94,7 +94,7 @@ fn pods(view: &View, verb: &str, info: &ResourceInfo, sub: &str, fields: &str, n
     }
 }
 
-/// Whether a pod of the node names this object.
+/// Whether a pod on the node references this object.
 fn is_needed(view: &View, info: &ResourceInfo, node: &str) -> bool {
     if info.name.is_empty() {
         return false;
@@ -108,7 +108,7 @@ fn is_needed(view: &View, info: &ResourceInfo, node: &str) -> bool {
     })
 }
 
-/// Whether a pod names an object of its namespace.
+/// Whether a pod references an object in its namespace.
 fn names(spec: &PodSpec, resource: &str, name: &str) -> bool {
     let volumes = || spec.volumes.iter().flatten();
     match resource {

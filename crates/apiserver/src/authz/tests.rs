@@ -47,7 +47,7 @@ fn known(name: &str, groups: &[&str]) -> User {
     User::of(&crate::Peer { user: name.to_owned(), groups })
 }
 
-/// The answer to `METHOD path`.
+/// The response to `METHOD path`.
 fn ask(state: &State, user: &User, method: &str, target: &str) -> Result<(), String> {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let info = RequestInfo::of(method, path, query);
@@ -118,7 +118,7 @@ fn rbac_rule_grants_only_the_listed_verbs_and_resources() {
     assert_eq!(decoded, Ok(()), "a name is judged as it is meant");
 }
 
-/// The errors equal the answers of Kubernetes 1.37.1 to the same requests.
+/// The errors match those of Kubernetes 1.37.1 for the same requests.
 #[test]
 fn forbidden_errors_match_kubernetes() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/oracle/access");

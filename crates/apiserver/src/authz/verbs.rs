@@ -1,13 +1,13 @@
-//! The verbs of the command line that need no rule for their path, so that a team can use them in
-//! its own namespace.
+//! The CLI subcommands that need no RBAC rule for their path, so that a team can use them in its
+//! own namespace.
 
 use state::View;
 
 use super::{Action, Target, may};
 use crate::{RequestInfo, ResourceInfo, User, caller::AUTHENTICATED, query::Query};
 
-/// Whether a request reads only what the user's rights in one namespace show anyway. The handler of
-/// `why` also checks the rights for the objects that it is asked about.
+/// Whether a request reads only what the user's permissions in one namespace already expose. The
+/// `why` handler also checks permissions on the queried objects.
 pub(super) fn allows(view: &View, user: &User, info: &RequestInfo, query: &Query) -> bool {
     match (info.verb, info.path.as_str()) {
         // The public keys for `seal`.

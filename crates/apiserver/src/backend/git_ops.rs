@@ -1,5 +1,4 @@
-//! The part of the backend that plans commits, and makes commits in the repository of the main
-//! source.
+//! The part of the backend that plans commits and creates them in the main source's repository.
 
 use axum::{body::Bytes, http::HeaderMap};
 use futures_util::{FutureExt, future::BoxFuture};
@@ -10,29 +9,29 @@ use serde_json::Value;
 
 use crate::{Failure, Peer};
 
-/// Plans commits, and makes commits in the repository of the main source.
+/// Plans commits and creates them in the main source's repository.
 pub trait GitOpsBackend: Send + Sync {
     /// Whether `commit` is an ancestor of `of`, or the same commit. False when this server does not
     /// have one of the commits.
     fn contains(&self, of: CommitName, commit: CommitId) -> BoxFuture<'_, bool>;
 
-    /// The effect of a revision of the source's repository: as it is, or merged into the running
+    /// The effect of a revision of the source's repository, either as is or merged into the applied
     /// commit.
     fn plan(&self, revision: String, merged: bool) -> BoxFuture<'_, Result<PlanReport, Failure>>;
 
-    /// What a commit of the main source changed against its parent.
+    /// The changes of a main source commit relative to its parent.
     fn difference(&self, commit: CommitId) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        let text = format!("this server has no files of {commit}");
+        let text = format!("the files of commit {commit} are not available on this server");
         std::future::ready(Err(Failure::not_found(text))).boxed()
     }
 
-    /// The pushed branches that could be merged into what runs, with their plans.
+    /// The pushed branches that could be merged into the applied commit, with their plans.
     fn branches(&self) -> BoxFuture<'_, Result<Vec<BranchLine>, Failure>> {
         std::future::ready(Ok(Vec::new())).boxed()
     }
 
-    /// The effect of a push that is on its way to the source's repository: from `old` (`None` when
-    /// the branch is new) to `new`; `pack` has the objects that `old` lacks.
+    /// The effect of an incoming push to the source's repository, from `old` (`None` for a new
+    /// branch) to `new`; `pack` contains the objects missing from `old`.
     fn receive(
         &self,
         old: Option<CommitId>,
@@ -40,8 +39,8 @@ pub trait GitOpsBackend: Send + Sync {
         pack: Bytes,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>>;
 
-    /// The effect of files in a working tree: `new` is a commit that only the client has, and
-    /// `pack` has the objects that `old` lacks; as it is, or merged into the running commit.
+    /// The effect of files in a working tree, either as is or merged into the applied commit. `new`
+    /// is a commit that only the client has, and `pack` contains the objects missing from `old`.
     fn compare(
         &self,
         old: Option<CommitId>,
@@ -53,12 +52,12 @@ pub trait GitOpsBackend: Send + Sync {
     /// Previews or performs a rollback of the main source.
     fn rollback(&self, request: RollbackRequest) -> BoxFuture<'_, Result<RollbackReport, Failure>>;
 
-    /// Brings a revision into the desired branch: fast-forward if possible, otherwise by a merge
-    /// whose author is `who`. Returns the newest commit of the branch.
+    /// Merges a revision into the desired branch: fast-forward if possible, otherwise with a merge
+    /// commit authored by `who`. Returns the new head of the branch.
     fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>>;
 
-    /// Lets the newest commit of the desired branch through, which waits for the word of a person,
-    /// by an empty commit on top of it. Returns the commit's id.
+    /// Approves the head of the desired branch, which is awaiting manual approval, by adding an
+    /// empty commit on top. Returns that commit's id.
     fn approve(
         &self,
         commit: CommitId,
@@ -69,16 +68,16 @@ pub trait GitOpsBackend: Send + Sync {
         std::future::ready(Err(Failure::conflict(text))).boxed()
     }
 
-    /// Turns a write into a commit: edits the file, proves that no other object changes, pushes the
-    /// commit and admits it. Returns the commit once this server's View shows it, or the head when
-    /// the files already have the written content.
+    /// Turns a write into a commit: edits the file, verifies that no other object changes, then
+    /// pushes and applies the commit. Returns the commit once it is in this server's View, or the
+    /// head if the files already have the written content.
     fn commit(&self, request: WriteRequest) -> BoxFuture<'_, Result<CommitId, CommitFailure>>;
 
     /// The effect of a write on the object's file; nothing is pushed.
     fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<Draft, CommitFailure>>;
 
-    /// Handles the message of a Git host about a push; returns whether the pushed repository is a
-    /// source. The signature is checked before the body is parsed.
+    /// Handles a push webhook from a Git host; returns whether the pushed repository is a source.
+    /// The signature is checked before the body is parsed.
     fn hook(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Result<bool, Failure>>;
 }
 
@@ -94,7 +93,7 @@ pub struct WriteRequest {
     pub after: Option<Value>,
     /// The name of the writer.
     pub author: String,
-    /// The program of the writer, and the verb: `kubectl/v1.33.2 (patch)`.
+    /// The writer's client and the verb: `kubectl/v1.33.2 (patch)`.
     pub via: String,
     /// Whether the commit replaces values of the file that differ from the live object.
     #[serde(default)]
@@ -111,27 +110,28 @@ pub struct Draft {
     pub patch: String,
 }
 
-/// A rollback that a person asks for.
+/// A rollback requested by a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RollbackRequest {
     /// The commit to return to; by default the last one whose rollout succeeded.
     pub revision: Option<String>,
-    /// The running commit for which the person saw the preview; with another one, nothing happens.
+    /// The applied commit that the user previewed against; if a different one is applied now,
+    /// nothing happens.
     pub head: Option<String>,
     /// Whether only the preview is wanted.
     pub dry_run: bool,
-    /// The name of the person.
+    /// The name of the user.
     pub user: String,
 }
 
-/// The answer to a rollback or a promotion.
+/// The result of a rollback or promotion.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RollbackReport {
-    /// The full id of the new commit; of the running commit when none was made.
+    /// The full ID of the new commit, or of the applied commit if none was created.
     pub commit: String,
-    /// The full id of the commit whose files the rollback restores.
+    /// The full ID of the commit whose files the rollback restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// The first line of the rollback's commit message.
@@ -140,13 +140,13 @@ pub struct RollbackReport {
     /// The changes that the rollback makes in the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<PlanReport>,
-    /// The reason why there is nothing to roll back.
+    /// Why there is nothing to roll back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nothing_to_do: Option<String>,
-    /// What happens instead of a new commit.
+    /// The action taken instead of creating a commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
-    /// Whether the commit runs and is not pushed yet.
+    /// Whether the commit is applied but not pushed yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unpushed: bool,
 }

@@ -6,22 +6,22 @@ use report::{LogFacts, Sample};
 
 /// Reports the health and the metrics of this server and of the Raft group.
 pub trait HealthBackend: Send + Sync {
-    /// The state of the log.
+    /// The status of the Raft log.
     fn log(&self) -> LogFacts;
 
-    /// The state of the log, and which servers answer the leader.
+    /// The status of the Raft log, and which servers the leader can reach.
     fn servers(&self) -> BoxFuture<'_, LogFacts> {
         std::future::ready(self.log()).boxed()
     }
 
-    /// The checks that a server must pass to answer requests.
+    /// The checks that a server must pass to serve requests.
     fn checks(&self) -> BoxFuture<'_, Vec<Check>>;
 
-    /// The metrics that do not follow from State: counters of this server.
+    /// The metrics that are not derived from State: this server's counters.
     fn samples(&self) -> Vec<Sample>;
 }
 
-/// A condition that must hold for a server that answers requests.
+/// A condition that a server must meet to serve requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
     /// One word (`log`, `source`).

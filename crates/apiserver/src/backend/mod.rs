@@ -22,8 +22,8 @@ pub use secrets::SecretsBackend;
 pub use store::StoreBackend;
 pub use tokens::TokenBackend;
 
-/// The functions of the server for the API. Everything that follows from State comes from the view;
-/// these functions do the rest.
+/// The server functions that the API uses. Anything derived from State comes from the view; these
+/// functions provide the rest.
 pub trait Backend:
     StoreBackend
     + HealthBackend

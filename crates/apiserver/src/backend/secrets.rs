@@ -4,8 +4,8 @@ use model::Object;
 
 /// Decrypts sealed objects.
 pub trait SecretsBackend: Send + Sync {
-    /// An object with plain values, for users who may read it. An object that is not sealed, or
-    /// cannot be opened here, is returned as it is.
+    /// An object with decrypted values, for users allowed to read it. An object that is not sealed,
+    /// or cannot be decrypted here, is returned unchanged.
     fn opened(&self, object: &Object) -> Object {
         object.clone()
     }
@@ -15,7 +15,7 @@ pub trait SecretsBackend: Send + Sync {
         false
     }
 
-    /// The recipients for values that this server must be able to open: `age1…`.
+    /// The recipients for values that this server must be able to decrypt: `age1…`.
     fn recipients(&self) -> Vec<String> {
         Vec::new()
     }

@@ -11,8 +11,8 @@ pub trait StoreBackend: Send + Sync {
     /// The newest view, now and whenever it changes.
     fn views(&self) -> watch::Receiver<View>;
 
-    /// Appends commands to the log, through the leader, and returns their outcomes once this
-    /// server's View shows them.
+    /// Appends commands to the Raft log through the leader, and returns their outcomes once they
+    /// are in this server's View.
     fn propose(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<Vec<Outcome>, Failure>>;
 
     /// Waits until this server's View shows every write that any server acknowledged before the

@@ -13,8 +13,8 @@ pub trait TokenBackend: Send + Sync {
     /// The claims of a token that the cluster's key has signed; `None` for every other text.
     fn open_token(&self, token: &str) -> Option<Vec<u8>>;
 
-    /// The user that an ID token of a configured identity provider names; `None` for every other
-    /// text.
+    /// The user identified by an ID token from a configured identity provider; `None` for any other
+    /// input.
     fn log_in<'a>(&'a self, _token: &'a str) -> BoxFuture<'a, Option<User>> {
         std::future::ready(None).boxed()
     }

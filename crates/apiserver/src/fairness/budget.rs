@@ -1,8 +1,7 @@
-//! Limits how often unauthenticated clients may ask for expensive work. Pure: the time is an
-//! argument.
+//! Rate-limits expensive requests from unauthenticated clients. Pure: the time is an argument.
 //!
-//! Each address has a budget, and all addresses together have one. A client that floods the server
-//! spends its own budget first, and many clients together stay below a fixed limit.
+//! There is a budget per address and a global one. A client that floods the server exhausts its own
+//! budget first, and all clients together stay below a fixed limit.
 
 use std::{
     collections::BTreeMap,
@@ -14,26 +13,25 @@ use model::Timestamp;
 /// The cost of one request, in thousandths, because budgets grow each millisecond.
 const COST_MILLI: i64 = 1000;
 
-/// The number of addresses above which full budgets are forgotten. The number of budgets that are
-/// not full is bounded too: by the requests that all addresses together may send while one budget
-/// fills up.
+/// The number of addresses above which full budgets are evicted. Partly spent budgets are bounded
+/// too, by the number of requests that the global budget allows while one budget refills.
 const ADDRESSES_MAX: usize = 512;
 
 /// The size of a budget.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Allowance {
-    /// Requests that may come at once.
+    /// The burst size, in requests.
     pub(super) burst: i64,
     /// Requests that are added to the budget each second.
     pub(super) per_second: i64,
 }
 
-/// The budget of one address. A Git host reports pushes: one address seldom sends more than one
-/// hook a second, and refused hooks are sent again or replaced by the next poll.
+/// The budget of one address. A Git host rarely sends more than one push webhook per second from
+/// one address, and a rejected webhook is retried or covered by the next poll.
 const EACH: Allowance = Allowance { burst: 60, per_second: 2 };
 
-/// The budget of all addresses together. The server reads and hashes up to a mebibyte for each
-/// hook: eight hooks a second take a few per cent of one processor.
+/// The global budget. The server reads and hashes up to 1 MiB per webhook: eight per second take a
+/// few percent of one CPU.
 const ALL: Allowance = Allowance { burst: 240, per_second: 8 };
 
 /// The unspent part of a budget.
@@ -55,7 +53,7 @@ impl Budget {
         Self { left_milli, at: now }
     }
 
-    /// Seconds until the budget has room for one request; `None` when it has room now.
+    /// Seconds until the budget allows one request; `None` if it does now.
     fn wait_seconds(self, allowance: Allowance) -> Option<u32> {
         let missing = COST_MILLI - self.left_milli;
         let fills_milli = allowance.per_second * 1000;
@@ -118,7 +116,7 @@ mod tests {
         Timestamp(1_700_000_000_000 + seconds * 1000)
     }
 
-    /// The number of accepted requests out of `n`, and the answer to the next request.
+    /// The number of accepted requests out of `n`, and the result of the next request.
     fn flood(budgets: &mut Budgets, from: &str, n: usize, now: Timestamp) -> (usize, Option<u32>) {
         let from = Some(from.parse().unwrap());
         let taken = (0..n).filter(|_| budgets.take(from, now).is_ok()).count();

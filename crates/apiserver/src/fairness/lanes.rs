@@ -85,7 +85,7 @@ impl Lane {
 /// How a request uses seats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Class {
-    /// Needs no seat: a busy server must still answer health checks.
+    /// Needs no seat: a busy server must still respond to health checks.
     Free,
     /// Takes a seat of its lane, and waits for a free seat.
     Short,

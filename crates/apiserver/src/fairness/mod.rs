@@ -1,11 +1,10 @@
-//! Fair shares: the requests of one user do not block those of another.
+//! Fairness: one user's requests do not block another's.
 //!
-//! In: a request and its [`User`]. Out: the request's answer, or 429 with `Retry-After`. This layer
-//! comes after [`authn`](super::authn), because the user decides the [`Lane`]. Each lane has seats
-//! of its own, and the users of a lane take turns ([`seats`]); a request without a seat waits for a
-//! short time. Watches and streams take no seats: they have limits of their own and keep their
-//! place until they end. Hooks need no user and have a [`budget`] of their own. Never here: access
-//! control.
+//! In: a request and its [`User`]. Out: the response, or 429 with `Retry-After`. This layer comes
+//! after [`authn`](super::authn), because the user determines the [`Lane`]. Each lane has its own
+//! seats, which its users get round-robin ([`seats`]); a request without a seat waits briefly.
+//! Watches and streams take no seats: they have their own limits and keep their slot until they
+//! end. Git webhooks need no user and have their own [`budget`]. Not here: authorization.
 
 mod budget;
 mod lanes;
@@ -44,11 +43,12 @@ use super::{
     gate::{StreamGuards, until_over},
 };
 
-/// Seconds that a request waits for a seat: a quarter of the time for an answer, as in Kubernetes.
-/// A client that gets 429 before its own timeout can react.
+/// Seconds that a request waits for a seat: a quarter of the request timeout, as in Kubernetes. A
+/// client that gets 429 before its own timeout can react.
 const WAIT_SECONDS_MAX: u64 = 15;
 
-/// Most watches at once: as many as there are connections. An idle watch needs a few KiB.
+/// Maximum number of concurrent watches, equal to the connection limit. An idle watch needs a few
+/// KiB.
 const WATCHES_MAX: usize = 8192;
 
 /// Kubernetes' message, which clients know.
@@ -98,13 +98,13 @@ impl Shares {
         }
     }
 
-    /// A seat for one request, at once or after a wait; 429 when the wait is too long.
+    /// A seat for one request, immediately or after a wait; 429 if the wait is too long.
     async fn seat(&self, lane: Lane, user: &str) -> Result<Seat, Failure> {
         let line = &self.lanes.iter().find(|(of, _)| *of == lane).unwrap_or(&self.lanes[5]).1;
         let Some(called) = line.enter(user)? else { return Ok(line.seat(user)) };
         match tokio::time::timeout(self.wait, called).await {
             Ok(Ok(seat)) => Ok(line.counted(seat)),
-            // The request was dropped in favour of a user with a shorter queue.
+            // The request was dropped in favor of a user with a shorter queue.
             Ok(Err(_)) => Err(line.refuse(&line.full)),
             Err(_) => Err(line.refuse(&line.late)),
         }
@@ -117,7 +117,7 @@ impl Shares {
         budgets.take(from, now).map_err(|seconds| Failure::too_many_for(seconds, TOO_MANY))
     }
 
-    /// A place for a watch or a stream.
+    /// A slot for a watch or a stream.
     fn open(&self, class: Class, user: &str) -> Result<Seat, Failure> {
         let line = if class == Class::Watch { &self.watches } else { &self.streams };
         match line.seats().sit(user) {
@@ -259,7 +259,7 @@ pub(super) async fn share<F: Future<Output = Response>>(
     response
 }
 
-/// Answers a request that keeps its seat until its stream ends.
+/// Handles a request that keeps its seat until its stream ends.
 async fn long<F: Future<Output = Response>>(
     seat: Seat,
     mut request: Request,

@@ -13,12 +13,10 @@ pub(super) struct Bounds {
     pub(super) waiting: usize,
 }
 
-/// Seats, and a queue for each user. A `T` is the ticket of a waiting request, by which the request
-/// is called.
+/// Seats, and a queue per user. A `T` is the ticket used to wake a waiting request.
 ///
-/// A free seat goes to the next user in turn: a user with a thousand requests and a user with a
-/// single request get the next two seats. While a seat is free, only users wait who already have
-/// the most seats that one user may have.
+/// Free seats are assigned round-robin: a user with a thousand requests and a user with a single
+/// request get the next two seats. While a seat is free, only users at their per-user limit wait.
 #[derive(Debug)]
 pub(super) struct Seats<T> {
     bounds: Bounds,
@@ -54,10 +52,10 @@ impl<T> Seats<T> {
         free
     }
 
-    /// Queues a request; returns its ticket as an error when there is no room.
+    /// Queues a request; returns its ticket as an error if the queue has no space.
     ///
-    /// In a full queue, the user with the most waiting requests makes room for the others: `Ok`
-    /// then holds the ticket of the request that was dropped.
+    /// If the queue is full, a request of the user with the most waiting requests is evicted: `Ok`
+    /// then contains the evicted request's ticket.
     pub(super) fn wait(&mut self, user: &str, ticket: T) -> Result<Option<T>, T> {
         let mut turned_away = None;
         if self.waiting() >= self.bounds.waiting {
@@ -76,7 +74,7 @@ impl<T> Seats<T> {
         Ok(turned_away)
     }
 
-    /// Gives a user's seat back. The returned request already has the seat.
+    /// Releases a user's seat. The returned request already has the seat.
     pub(super) fn leave(&mut self, user: &str) -> Option<(String, T)> {
         if let Some(seated) = self.seated.get_mut(user) {
             *seated -= 1;

@@ -171,7 +171,7 @@ fn small(wait_ms: u64) -> Shares {
     Shares::with(Duration::from_millis(wait_ms), |_| SMALL)
 }
 
-/// Longest wait for an event that should happen at once.
+/// Timeout for something that should happen immediately.
 const SOON: Duration = Duration::from_secs(20);
 
 #[tokio::test]
@@ -222,8 +222,8 @@ fn ask(path: &str, user: &str) -> Request<Body> {
     request
 }
 
-/// A flood of requests that never end leaves room for another user of the same lane, for other
-/// lanes, and for health, and is refused itself.
+/// A flood of never-ending requests is rejected, and leaves capacity for other users in the lane,
+/// other lanes, and health checks.
 #[tokio::test]
 async fn request_flood_does_not_delay_other_users() {
     let backend = Fake::new(&Cluster::web());

@@ -1,15 +1,15 @@
-//! OpenAPI 2 in the protobuf form of gnostic's OpenAPIv2.proto, which kubectl before 1.27 asks for.
+//! OpenAPI 2 in the protobuf form of gnostic's OpenAPIv2.proto, which kubectl before 1.27 requests.
 //!
-//! The document already exists as JSON. A table names the fields that are written; fields outside
-//! the table are left out, except fields that begin with `x-`, which are written as YAML (JSON is
-//! YAML).
+//! The document already exists as JSON. A table lists the fields to write; other fields are
+//! omitted, except those starting with `x-`, which are written as YAML (JSON is YAML).
 
 use serde_json::{Map, Value};
 
 /// The requested content type.
-pub(super) const ASKED: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
-/// The content type of the answer: clients cannot read the `@` in the requested type.
-pub(super) const ANSWERED: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
+pub(super) const REQUESTED_TYPE: &str =
+    "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
+/// The response content type: clients cannot parse the `@` in the requested type.
+pub(super) const SERVED_ONLY: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 
 /// A message type of the proto.
 #[derive(Clone, Copy)]

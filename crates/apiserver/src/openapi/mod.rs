@@ -30,7 +30,7 @@ use axum::{
     routing::get,
 };
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
-use kinds::{ANSWERED, Definitions, Kinds};
+use kinds::{Definitions, Kinds, SERVED_ONLY};
 use model::Timestamp;
 use operations::{GroupVersion, Operation, Route};
 use serde_json::{Value, json};
@@ -38,8 +38,8 @@ use sha2::{Digest, Sha512};
 
 use super::{Api, Failure, gzip};
 
-/// Seconds that a client may keep a document whose hash was in the request: a year, the most that
-/// HTTP recommends.
+/// Seconds that a client can cache a document requested by hash: a year, the maximum that HTTP
+/// recommends.
 const KEPT_SECONDS: i64 = 365 * 24 * 3600;
 
 /// One document, compressed.
@@ -70,9 +70,9 @@ impl Documents {
                 routes.extend(operations::of_kind(info, at, &definitions));
             }
         }
-        for of in ANSWERED {
+        for of in SERVED_ONLY {
             let routes = groups.entry(GroupVersion::of(of).base()).or_default();
-            routes.extend(operations::of_answered(of, &definitions));
+            routes.extend(operations::of_virtual(of, &definitions));
         }
         let pack = |value: &Value| Document::pack(value.to_string().as_bytes());
         let v3 = groups
@@ -107,11 +107,13 @@ impl Document {
     fn unpack(&self) -> Result<Vec<u8>, Failure> {
         let mut bytes = Vec::new();
         let read = GzDecoder::new(&self.gzip[..]).read_to_end(&mut bytes);
-        read.map_err(|e| Failure::internal(format!("a packed document does not unpack: {e}")))?;
+        read.map_err(|e| {
+            Failure::internal(format!("cannot decompress the OpenAPI document: {e}"))
+        })?;
         Ok(bytes)
     }
 
-    /// The answer with this document; `304` when the client already has the document.
+    /// The response with this document; `304` if the client already has it.
     fn answer(&self, headers: &HeaderMap, content_type: &'static str) -> Result<Response, Failure> {
         let tag = format!("\"{}\"", self.hash);
         let tag = HeaderValue::from_str(&tag).map_err(|e| Failure::internal(e.to_string()))?;
@@ -142,7 +144,7 @@ impl Operation {
         }
     }
 
-    /// The content types of the answer.
+    /// The content types of the response.
     fn produces(&self) -> &'static str {
         if self.answer.is_some() { "application/json" } else { "text/plain" }
     }
@@ -192,7 +194,7 @@ impl Shelf {
 async fn documents(api: &Api, shelf: Arc<Shelf>) -> Result<Arc<Documents>, Failure> {
     let view = api.view();
     let built = tokio::task::spawn_blocking(move || shelf.documents(view.kinds())).await;
-    built.map_err(|e| Failure::internal(format!("building the OpenAPI documents: {e}")))
+    built.map_err(|e| Failure::internal(format!("cannot build the OpenAPI documents: {e}")))
 }
 
 /// The routes below `/openapi`.
@@ -213,8 +215,8 @@ async fn whole(
     let accept = accept.unwrap_or_default();
     let documents = documents(&api, shelf).await?;
     let wants = |name: &str| accept.split(',').any(|one| one.split(';').next() == Some(name));
-    if wants(gnostic::ASKED) {
-        return documents.v2_protobuf.answer(&headers, gnostic::ANSWERED);
+    if wants(gnostic::REQUESTED_TYPE) {
+        return documents.v2_protobuf.answer(&headers, gnostic::SERVED_ONLY);
     }
     documents.v2.answer(&headers, "application/json")
 }
@@ -237,7 +239,7 @@ async fn of_group(
 ) -> Result<Response, Failure> {
     let documents = documents(&api, shelf).await?;
     let Some(document) = documents.v3.get(&path) else {
-        return Err(Failure::not_found(format!("there is no OpenAPI document of {path}")));
+        return Err(Failure::not_found(format!("no OpenAPI document found for {path}")));
     };
     let query = query.unwrap_or_default();
     let Some(hash) = query.split('&').find_map(|pair| pair.strip_prefix("hash=")) else {
@@ -252,7 +254,7 @@ async fn of_group(
     Ok(response)
 }
 
-/// Allows the client to keep an answer that never changes.
+/// Lets the client cache an immutable response.
 fn keep(response: &mut Response, now: Timestamp) {
     let until = now.0 / 1000 + KEPT_SECONDS;
     let headers = response.headers_mut();

@@ -33,7 +33,7 @@ pub(super) struct Operation {
     pub(super) body: Option<String>,
     /// The content types of a patch.
     pub(super) patches: &'static [PatchForm],
-    /// The definition of the answer; `None` for plain text.
+    /// The definition of the response; `None` for plain text.
     pub(super) answer: Option<String>,
     /// The HTTP codes of success.
     pub(super) codes: &'static [u16],
@@ -111,9 +111,9 @@ pub(super) fn of_kind(info: &KindInfo, at: GroupVersion, definitions: &Definitio
     routes
 }
 
-/// All paths of a resource that is answered but not stored.
-pub(super) fn of_answered(of: &VirtualResource, definitions: &Definitions) -> Vec<Route> {
-    Maker { names: Names::of_answered(of), at: GroupVersion::of(of), definitions }.main()
+/// All paths of a virtual resource.
+pub(super) fn of_virtual(of: &VirtualResource, definitions: &Definitions) -> Vec<Route> {
+    Maker { names: Names::of_virtual(of), at: GroupVersion::of(of), definitions }.main()
 }
 
 /// The names and the verbs of a resource.
@@ -140,7 +140,7 @@ impl Names {
         }
     }
 
-    fn of_answered(of: &VirtualResource) -> Self {
+    fn of_virtual(of: &VirtualResource) -> Self {
         Self {
             kind: of.kind.to_owned(),
             list_kind: of.list_kind().unwrap_or_default(),
@@ -153,7 +153,7 @@ impl Names {
     }
 }
 
-/// Makes the paths of one resource.
+/// Builds the paths of one resource.
 struct Maker<'a> {
     names: Names,
     at: GroupVersion,
@@ -334,7 +334,7 @@ fn scope(names: &Names) -> &'static str {
 /// The fields that all operations of one verb share.
 struct OperationForm {
     method: &'static str,
-    /// The beginning of the id; `+` marks the place of group and version.
+    /// The id prefix; `+` marks where the group and version go.
     word: &'static str,
     action: &'static str,
     says: &'static str,
@@ -348,7 +348,7 @@ impl OperationForm {
             "list" => ("get", "list+", "list", "Lists or watches objects of kind", &[200]),
             "create" => ("post", "create+", "post", "Creates", &[200, 201, 202]),
             "update" => ("put", "replace+", "put", "Replaces", &[200, 201]),
-            "patch" => ("patch", "patch+", "patch", "Changes parts of", &[200, 201]),
+            "patch" => ("patch", "patch+", "patch", "Partially updates", &[200, 201]),
             "delete" => ("delete", "delete+", "delete", "Deletes", &[200, 202]),
             "deletecollection" => (
                 "delete",
@@ -418,42 +418,57 @@ const fn number(name: &'static str, description: &'static str) -> Parameter {
 
 /// All parameters, of queries and of paths.
 const PARAMETERS: [Parameter; 39] = [
-    flag("allowWatchBookmarks", "Whether a watch may be sent events that only say a revision."),
-    text("command", "The command, one parameter for each word."),
-    text("container", "The container; the only one, or the default one, when absent."),
-    text("continue", "The token of an earlier page: the list goes on after it."),
-    text("dryRun", "`All`: everything is checked and answered, nothing is stored."),
-    text("fieldManager", "Who makes the change, for the ownership of fields."),
+    flag(
+        "allowWatchBookmarks",
+        "Whether the watch may receive BOOKMARK events, which carry only a resource version.",
+    ),
+    text("command", "The command to run; repeat the parameter for each argument."),
+    text(
+        "container",
+        "The container name. Defaults to the only container or the default container.",
+    ),
+    text("continue", "The continue token from the previous page of the list."),
+    text("dryRun", "If `All`, the request is fully processed but nothing is persisted."),
+    text("fieldManager", "The name of the actor making the change, used to track field ownership."),
     text("fieldSelector", "Selects by fields (`metadata.name=x`)."),
-    text("fieldValidation", "What to do with unknown fields: `Ignore`, `Warn` or `Strict`."),
-    flag("follow", "Go on sending what the container writes."),
-    flag("force", "Apply takes fields over from other managers."),
-    number("gracePeriodSeconds", "How long the object has to end; zero is at once."),
-    flag("insecureSkipTLSVerifyBackend", "Whether the node's certificate is left unchecked."),
+    text("fieldValidation", "How to handle unknown fields: `Ignore`, `Warn` or `Strict`."),
+    flag("follow", "Follow the container's log stream."),
+    flag("force", "Force an apply to take ownership of fields from other managers."),
+    number(
+        "gracePeriodSeconds",
+        "Seconds the object is given to terminate; zero deletes it immediately.",
+    ),
+    flag("insecureSkipTLSVerifyBackend", "Whether to skip verification of the node's certificate."),
     text("labelSelector", "Selects by labels (`app=x,tier in (a,b)`)."),
-    number("limit", "Most objects in one answer; `continue` gets the rest."),
-    number("limitBytes", "Most bytes of the log."),
+    number("limit", "Maximum number of objects per response; use `continue` to get the rest."),
+    number("limitBytes", "Maximum number of log bytes to return."),
     text("name", "Name of the object."),
     text("namespace", "Namespace of the object."),
-    flag("orphanDependents", "Old form of propagationPolicy: whether what it owns stays."),
-    text("path", "Path of what is behind the proxy."),
+    flag(
+        "orphanDependents",
+        "Deprecated form of propagationPolicy: whether to orphan dependent objects.",
+    ),
+    text("path", "The URL path to request through the proxy."),
     number("ports", "Ports of the pod."),
-    text("pretty", "`true`: the answer is laid out for people."),
-    flag("previous", "The log of the container's last instance."),
-    text("propagationPolicy", "What happens to what it owns: Orphan, Background, Foreground."),
-    text("resourceVersion", "The revision that the answer must have reached."),
-    text("resourceVersionMatch", "How resourceVersion is meant: Exact or NotOlderThan."),
-    flag("sendInitialEvents", "Whether a watch begins with what there is."),
-    number("sinceSeconds", "The log of the last so many seconds."),
-    text("sinceTime", "The log from this time on."),
-    flag("stderr", "Whether the error output is connected."),
-    flag("stdin", "Whether the input is connected."),
-    flag("stdout", "Whether the output is connected."),
-    text("stream", "Which of the container's outputs: All, Stdout or Stderr."),
-    number("tailLines", "Start with the last so many lines."),
-    number("timeoutSeconds", "How long a list or a watch may take."),
-    flag("timestamps", "Put the time before each line."),
-    flag("tty", "Whether there is a terminal."),
+    text("pretty", "If `true`, the output is pretty-printed."),
+    flag("previous", "Return the logs of the previous container instance."),
+    text(
+        "propagationPolicy",
+        "How dependents are garbage collected: Orphan, Background or Foreground.",
+    ),
+    text("resourceVersion", "The resource version that the response must have reached."),
+    text("resourceVersionMatch", "How resourceVersion is applied: Exact or NotOlderThan."),
+    flag("sendInitialEvents", "Whether a watch starts with events for the existing objects."),
+    number("sinceSeconds", "Return only logs newer than this many seconds."),
+    text("sinceTime", "Return only logs from this time onward."),
+    flag("stderr", "Whether to attach standard error."),
+    flag("stdin", "Whether to attach standard input."),
+    flag("stdout", "Whether to attach standard output."),
+    text("stream", "The log stream to return: All, Stdout or Stderr."),
+    number("tailLines", "Number of lines to return from the end of the log."),
+    number("timeoutSeconds", "Timeout for the list or watch, in seconds."),
+    flag("timestamps", "Prefix each line with a timestamp."),
+    flag("tty", "Whether to allocate a TTY."),
     flag("watch", "Watch instead of list."),
     text("uid", "The uid that the object must have."),
     text("version", "The version of the kind."),

@@ -79,7 +79,7 @@ fn operations_have_unique_ids_and_response_descriptions() {
     }
 }
 
-/// kubectl finds a kind's definition, and whether a write may be tried, by the kind's name.
+/// kubectl looks up a kind's definition, and whether it supports dry runs, by the kind's name.
 #[test]
 fn every_kind_has_the_schema_and_patch_parameters_kubectl_needs() {
     let documents = &*BUILT;
@@ -307,8 +307,8 @@ async fn v2_document_is_json_unless_protobuf_is_requested() {
     let plain = ask(&server, "/openapi/v2", &[]).await;
     assert_eq!(plain.headers()[header::CONTENT_TYPE], "application/json");
     assert_eq!(body(plain).await["swagger"], "2.0");
-    let other = ask(&server, "/openapi/v2", &[(header::ACCEPT, gnostic::ASKED)]).await;
-    assert_eq!(other.headers()[header::CONTENT_TYPE], gnostic::ANSWERED);
+    let other = ask(&server, "/openapi/v2", &[(header::ACCEPT, gnostic::REQUESTED_TYPE)]).await;
+    assert_eq!(other.headers()[header::CONTENT_TYPE], gnostic::SERVED_ONLY);
 }
 
 /// Clients compare the descriptions of the fields that every object has, and the schema of a kind

@@ -87,8 +87,8 @@ fn path_parameter(name: &str) -> Option<Value> {
     }))
 }
 
-/// Describes a kind that keeps unknown fields only as a map: beside listed fields, clients would
-/// refuse fields that are not listed.
+/// Describes a kind that preserves unknown fields as a plain map: if any fields were listed,
+/// clients would reject the unlisted ones.
 fn bare(schema: &mut Value) {
     if let Some(map) = schema.as_object_mut() {
         map.retain(|word, _| word == "type" || word == "x-kubernetes-group-version-kind");
@@ -105,7 +105,7 @@ fn narrow(schema: &mut Value) {
         // Old clients accept any value for a string.
         map.entry("type").or_insert_with(|| "string".into());
     }
-    // Clients would refuse every field that is not listed.
+    // Clients would reject every unlisted field.
     if map.get(KEEPS_ALL) == Some(&Value::Bool(true)) {
         map.remove("properties");
     }

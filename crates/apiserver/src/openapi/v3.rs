@@ -10,8 +10,8 @@ use super::operations::{Operation, Route, parameter};
 const BEFORE: &str = "#/definitions/";
 const AFTER: &str = "#/components/schemas/";
 
-/// Fields that Kubernetes writes as null when they are not set: definition and name. The documents
-/// of Kubernetes do not say so.
+/// Fields that Kubernetes writes as null when unset, by definition and name. Kubernetes' own
+/// documents do not declare this.
 const NULL: [(&str, &str); 6] = [
     ("io.k8s.api.core.v1.Event", "eventTime"),
     ("io.k8s.api.events.v1.Event", "deprecatedFirstTimestamp"),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-/// Deepest set that is read from an object; deeper parts are dropped.
+/// Maximum depth of a set read from an object; deeper parts are dropped.
 const DEPTH_MAX: usize = 128;
 
 /// A set of fields.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{Patch, PatchError};
 use crate::codec;
 
-/// Most operations of one patch, as in Kubernetes.
+/// Maximum number of operations in a patch, as in Kubernetes.
 const OPERATIONS_MAX: usize = 10_000;
 
 pub(super) fn parse(bytes: &[u8]) -> Result<(Patch, Vec<String>), PatchError> {

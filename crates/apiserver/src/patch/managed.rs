@@ -6,12 +6,12 @@ use serde_json::{Map, Value, json};
 
 use super::{fields::FieldSet, schema::Schema, walk};
 
-/// Most managers of operation `Update` with their own entry, as in Kubernetes; the oldest are
+/// Maximum number of `Update` managers with their own entry, as in Kubernetes; the oldest are
 /// merged under [`ANCIENT`].
 const UPDATE_MANAGERS_MAX: usize = 10;
 
-/// Most entries that are read from an object. The server never writes more, and each entry costs
-/// one pass over the object at every write.
+/// Maximum number of entries read from an object. The server never writes more, and each entry
+/// costs one pass over the object on every write.
 const ENTRIES_MAX: usize = 200;
 
 /// The manager that holds the oldest updates.
@@ -190,14 +190,14 @@ pub(crate) fn update(
         (None, _) => Managers::new(),
     };
     let empty = json!({});
-    let before = without_books(before.unwrap_or(&empty));
-    let managers = updated(managers, &before, &without_books(after), schema, writer);
+    let before = without_managed_fields(before.unwrap_or(&empty));
+    let managers = updated(managers, &before, &without_managed_fields(after), schema, writer);
     write(&mut result, &managers);
     result
 }
 
 /// An object without its managedFields, which have no owner and are large.
-pub(super) fn without_books(object: &Value) -> Value {
+pub(super) fn without_managed_fields(object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(meta) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         meta.remove("managedFields");

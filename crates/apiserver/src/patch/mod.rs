@@ -4,7 +4,7 @@
 //! or a [`PatchError`] that the handlers turn into a Status. [`Patch::parse`] reads a body;
 //! [`apply`] handles JSON patches, merge patches and strategic merge patches; [`serverside::apply`]
 //! handles server-side apply, with or without a live object; [`managed::update`] records the owners
-//! of fields for every other write. Called by [`resources`](super::resources). Never here:
+//! of fields for every other write. Called by [`resources`](super::resources). Not here:
 //! defaults, validation, versions, clocks.
 
 mod fields;
@@ -37,28 +37,28 @@ pub(super) enum Patch {
     Apply(Value),
 }
 
-/// The reason why a patch is refused.
+/// Why a patch is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum PatchError {
-    /// Answered with 415.
+    /// Returns 415.
     #[error("415: Unsupported Media Type")]
     UnknownType,
-    /// Answered with 415: a strategic merge patch for a custom kind.
+    /// Returns 415: a strategic merge patch for a custom kind.
     #[error(
         "the body of the request was in an unknown format - accepted media types include: \
          application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml"
     )]
     NotStrategic,
-    /// Answered with 400.
+    /// Returns 400.
     #[error("{0}")]
     Malformed(String),
-    /// Answered with 413: the patch exceeds a limit.
+    /// Returns 413: the patch exceeds a limit.
     #[error("{0}")]
     TooLarge(String),
-    /// Answered with 422 without causes: an operation that cannot be applied.
+    /// Returns 422 without causes: an operation cannot be applied.
     #[error("the server rejected our request due to an error in our request")]
     Rejected,
-    /// Answered with 422 with a cause on `patch`.
+    /// Returns 422 with a cause on `patch`.
     #[error("patch: Invalid value: {value:?}: {why}")]
     Invalid {
         /// The patch, for the message.
@@ -66,11 +66,10 @@ pub(super) enum PatchError {
         /// The reason why the patch cannot be applied.
         why: String,
     },
-    /// Answered with 500 without a reason, as Kubernetes answers patches that do not fit the
-    /// schema.
+    /// Returns 500 without a reason, as Kubernetes does for patches that do not match the schema.
     #[error("{0}")]
     Unfit(String),
-    /// Answered with 409, with one cause for each field.
+    /// Returns 409, with one cause per field.
     #[error("{}", serverside::conflict_message(.0))]
     Conflicts(Vec<Conflict>),
 }
@@ -123,7 +122,7 @@ impl fmt::Display for Patch {
     }
 }
 
-/// Applies a patch that is not server-side apply. Custom kinds refuse strategic merge patches.
+/// Applies a patch that is not server-side apply. Custom kinds reject strategic merge patches.
 pub(super) fn apply(live: &Value, patch: &Patch, schema: Schema<'_>) -> Result<Value, PatchError> {
     match patch {
         Patch::Json(operations) => json::apply(live, operations),
@@ -134,8 +133,8 @@ pub(super) fn apply(live: &Value, patch: &Patch, schema: Schema<'_>) -> Result<V
     }
 }
 
-/// A live object with the fields of an `ApplyConfiguration`, which a policy computed. It has no
-/// owners, so it may not replace lists and maps that have one owner as a whole.
+/// Merges an `ApplyConfiguration` computed by a policy into a live object. It has no field
+/// managers, so it cannot replace atomic lists and maps.
 pub(super) fn configured(
     live: &Value,
     wanted: &Value,

@@ -18,7 +18,7 @@ pub(crate) enum Schema<'a> {
     Typed {
         /// The type of the value here.
         typ: &'a Type,
-        /// The field that holds the value, and that says how its list or map is owned.
+        /// The field that contains the value, and specifies how its list or map is owned.
         field: Option<&'a Field>,
     },
     /// The top of an object of a built-in kind.

@@ -31,7 +31,7 @@ pub(crate) fn apply(
     let set = walk::field_set(wanted, schema).map_err(|why| unfit(wanted, &why))?;
     let set = managed::owned_through(writer, set);
     let wanted = reachable(wanted, writer);
-    let before = live.map_or_else(|| json!({}), managed::without_books);
+    let before = live.map_or_else(|| json!({}), managed::without_managed_fields);
     let mut managers = live.map(|live| owners(live, &before, schema, writer)).unwrap_or_default();
     let former = managers.clone();
 
@@ -48,7 +48,7 @@ pub(crate) fn apply(
     let changed = compared.map(|set| managed::owned_through(writer, set));
     let taken = changed.modified.union(&changed.added);
     if !force {
-        refuse_conflicts(&managers, &me, &taken)?;
+        reject_conflicts(&managers, &me, &taken)?;
     }
     let lost = taken.union(&changed.removed);
     for (_, owned) in managers.iter_mut().filter(|(manager, _)| **manager != me) {
@@ -71,12 +71,12 @@ pub(crate) fn apply(
 /// An object with its managedFields. An object without any, such as one from Git, gets those of
 /// [`BEFORE`], so that its fields have an owner.
 pub(crate) fn tracked(mut live: Value, schema: Schema<'_>, writer: &Writer) -> Value {
-    let managers = owners(&live, &managed::without_books(&live), schema, writer);
+    let managers = owners(&live, &managed::without_managed_fields(&live), schema, writer);
     managed::write(&mut live, &managers);
     live
 }
 
-/// Refuses patches that cannot be applied to any object.
+/// Rejects patches that cannot be applied to any object.
 fn check(wanted: &Value) -> Result<(), PatchError> {
     let text = |field: &str| wanted[field].as_str().unwrap_or_default();
     let malformed = |text: String| Err(PatchError::Malformed(text));
@@ -146,7 +146,7 @@ fn prune(merged: Value, managers: &Managers, owned_before: &FieldSet, schema: Sc
     walk::without(&merged, &gone, schema).unwrap_or_else(|| json!({}))
 }
 
-fn refuse_conflicts(managers: &Managers, me: &Manager, taken: &FieldSet) -> Result<(), PatchError> {
+fn reject_conflicts(managers: &Managers, me: &Manager, taken: &FieldSet) -> Result<(), PatchError> {
     let mut conflicts: Vec<Conflict> = Vec::new();
     for (manager, owned) in managers.iter().filter(|(manager, _)| *manager != me) {
         let paths = owned.set.intersection(taken).paths();

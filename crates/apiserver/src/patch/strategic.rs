@@ -7,7 +7,7 @@ use super::{PatchError, Schema};
 
 type Object = Map<String, Value>;
 
-/// Deepest nesting that is merged: the same limit as for reading patches.
+/// Maximum depth that is merged: the same limit as for decoding patches.
 const DEPTH_MAX: usize = 64;
 
 const PATCH: &str = "$patch";
@@ -17,7 +17,7 @@ const ORDER: &str = "$setElementOrder/";
 
 pub(super) fn apply(live: &Value, patch: &Value, schema: Schema<'_>) -> Result<Value, PatchError> {
     let (Some(live), Some(patch)) = (live.as_object(), patch.as_object()) else {
-        return Err(unfit("a strategic merge patch changes a map by a map"));
+        return Err(unfit("a strategic merge patch and its target must both be maps"));
     };
     merge_map(live, patch, schema, 0).map(Value::Object)
 }
@@ -127,7 +127,7 @@ fn merge_list(
     let mut new = Vec::new();
     for item in patch {
         let Some(item) = item.as_object() else {
-            return Err(unfit(format!("a list that is merged by {key} holds maps alone")));
+            return Err(unfit(format!("a list with merge key {key} may contain only maps")));
         };
         let Some(id) = item.get(key).filter(|id| !id.is_null()) else {
             let text = format!("map: {} does not contain declared merge key: {key}", go(item));
@@ -210,7 +210,7 @@ fn retain(merged: &mut Object, patch: &Object) -> Result<(), PatchError> {
     let stray = patch.iter().find(|(name, v)| !is_directive(name) && !v.is_null() && !named(name));
     if stray.is_some() {
         return Err(unfit(format!(
-            "retain keys list not present in patch: {} has a key that $retainKeys does not name",
+            "retain keys list not present in patch: {} has a key that is not listed in $retainKeys",
             go(patch)
         )));
     }

@@ -153,7 +153,7 @@ proptest! {
     }
 }
 
-/// Must not happen: a patch of shallow operations builds a value that overflows the stack.
+/// A patch of shallow operations must not build a value that overflows the stack.
 #[test]
 fn every_patch_type_enforces_the_nesting_limit() {
     let nested = |levels: usize| (0..levels).fold(json!({}), |inner, _| json!({ "a": inner }));
@@ -164,7 +164,10 @@ fn every_patch_type_enforces_the_nesting_limit() {
     ];
     let patch = Patch::Json(round.iter().cycle().take(9_900).cloned().collect());
     let refused = apply(&json!({ "x": 1 }), &patch, Schema::named("v1", "ConfigMap")).unwrap_err();
-    assert_eq!(refused.to_string(), "this patch exceeds a limit: it is deeper than 64");
+    assert_eq!(
+        refused.to_string(),
+        "this patch exceeds a limit: result exceeds the maximum nesting depth of 64"
+    );
     // The result of any other patch is as deep as the patch or the object.
     for media in ["merge-patch+json", "strategic-merge-patch+json", "apply-patch+yaml"] {
         let parsed =

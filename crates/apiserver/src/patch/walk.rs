@@ -9,7 +9,7 @@ use super::{
     schema::{Schema, Shape},
 };
 
-/// Deepest nesting that is compared; a value below it counts as a single value. Bodies are not
+/// Maximum depth that is compared; anything deeper is treated as a single value. Bodies are never
 /// nested deeper.
 const DEPTH_MAX: usize = 128;
 

@@ -1,7 +1,7 @@
 //! Reads Kubernetes' protobuf bodies by the table of [`types`].
 //!
 //! In: bytes (`k8s\0` and an envelope that names kind and version). Out: the value that the object
-//! has in JSON. Called by [`codec`](super::codec). Never here: defaults or validation. Unknown
+//! has in JSON. Called by [`codec`](super::codec). Not here: defaults or validation. Unknown
 //! fields are skipped, as in Kubernetes.
 
 mod special;
@@ -17,17 +17,17 @@ use wire::{Raw, Reader};
 /// The first bytes of every body.
 pub(super) const MAGIC: &[u8] = b"k8s\0";
 
-/// Deepest nesting of messages; Kubernetes' own types reach about 20.
+/// Maximum nesting depth of messages; Kubernetes' own types reach about 20.
 const DEPTH_MAX: usize = 64;
 
-/// Most values of one body. An empty message has two bytes in the body and some hundred in memory,
-/// so the limit on the size of a body does not bound memory.
+/// Maximum number of values in a body. An empty message takes two bytes in the body but a few
+/// hundred in memory, so the body size limit does not bound memory.
 const VALUES_MAX: usize = 300_000;
 
 /// The reason why a body cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Error {
-    /// The body does not begin with [`MAGIC`].
+    /// The body does not start with [`MAGIC`].
     #[error(
         "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]"
     )]
@@ -36,13 +36,13 @@ pub(super) enum Error {
     #[error("unexpected end or malformed protobuf")]
     Malformed,
     /// A text is not UTF-8, or a JSON field is not JSON.
-    #[error("a field holds what it cannot")]
+    #[error("a field contains an invalid value")]
     BadValue,
     /// The body is nested too deeply or has too many values.
     #[error("the protobuf message is nested too deeply or has too many values")]
     TooLarge,
     /// The envelope names a content encoding or a content type that is not supported.
-    #[error("the envelope holds {0:?}; only protobuf itself is read")]
+    #[error("unsupported envelope content {0:?}; only plain protobuf is supported")]
     Envelope(String),
     /// The table does not have the kind.
     #[error("no kind {kind:?} is registered for version {api_version:?}")]
@@ -238,8 +238,8 @@ impl Decoder {
         })
     }
 
-    /// The alternative that a message of alternatives holds. A schema beside a flag counts, not the
-    /// flag.
+    /// The variant that a one-of message contains. If both a schema and a flag are set, the schema
+    /// takes precedence.
     fn one_of(&mut self, name: &str, bytes: &[u8], depth: usize) -> Result<Value, Error> {
         let mut found = self.named(name, bytes, depth)?;
         let schema = found.remove("schema");

@@ -45,7 +45,7 @@ fn malformed_protobuf_is_rejected_with_a_message() {
         provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]
         no kind "" is registered for version ""
         unexpected end or malformed protobuf
-        the envelope holds "gzip"; only protobuf itself is read"#]]
+        unsupported envelope content "gzip"; only plain protobuf is supported"#]]
     .assert_eq(
         &[refused(b"{}"), refused(MAGIC), refused(b"k8s\0\x0a\x7f"), refused(b"k8s\0\x1a\x04gzip")]
             .join("\n"),

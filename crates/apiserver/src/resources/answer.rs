@@ -1,4 +1,4 @@
-//! Turns objects into the bytes of an answer, in the requested form.
+//! Serializes objects into a response, in the requested form.
 
 use std::{borrow::Cow, fmt, io::Write, sync::Arc};
 
@@ -16,29 +16,29 @@ use serde_json::{Value, json, value::RawValue};
 use smol_str::SmolStr;
 
 use super::{
-    Ask,
+    ParsedRequest,
     table::{self, Include},
 };
 use crate::{
     Backend, Failure, gzip,
-    negotiate::{self, AnswerFormat, Form, Format},
+    negotiate::{self, Form, Format, ResponseFormat},
 };
 
-/// Bytes of a list that are collected before they are sent: large enough that a chunk costs little,
-/// and small enough that many lists at once need little memory.
+/// Bytes of a list that are buffered before sending: large enough to keep per-chunk overhead low,
+/// and small enough that many concurrent lists need little memory.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Answers of this size and more are compressed for clients that accept gzip: Kubernetes' own
-/// threshold. For smaller answers compression takes more time than it saves.
+/// Responses of at least this size are compressed for clients that accept gzip: Kubernetes' own
+/// threshold. For smaller responses, compression takes more time than it saves.
 const GZIP_BYTES_MIN: usize = 128 << 10;
 
-/// The form of one answer.
+/// The form of a response.
 #[derive(Clone, Debug)]
 pub(super) struct Shape {
     pub(super) info: Arc<KindInfo>,
     /// The requested version of the objects.
     pub(super) api_version: SmolStr,
-    pub(super) accepted: AnswerFormat,
+    pub(super) accepted: ResponseFormat,
     pub(super) include: Include,
     pretty: bool,
     gzip: bool,
@@ -46,7 +46,7 @@ pub(super) struct Shape {
     pub(super) now: Timestamp,
 }
 
-/// Opens sealed values.
+/// Decrypts sealed values.
 #[derive(Clone)]
 pub(super) struct Opener(pub(super) Arc<dyn Backend>);
 
@@ -68,7 +68,7 @@ pub(super) struct ListMeta {
 }
 
 impl Shape {
-    pub(super) fn of(ask: &Ask, list: bool, now: Timestamp) -> Result<Self, Failure> {
+    pub(super) fn of(ask: &ParsedRequest, list: bool, now: Timestamp) -> Result<Self, Failure> {
         let accepted = negotiate::accepted(&ask.headers, list, ask.verb == "watch")?;
         let include = match accepted.form {
             Form::Table(_) => Include::of(&ask.query)?,
@@ -81,12 +81,12 @@ impl Shape {
         Ok(Self { info, api_version, accepted, include, pretty, gzip, opener, now })
     }
 
-    /// Whether the answer shows objects as they are stored.
+    /// Whether the response contains objects as they are stored.
     pub(super) fn is_stored(&self) -> bool {
         self.info.is_shown_as_stored(&self.api_version)
     }
 
-    /// An object at the requested version, with its sealed values opened.
+    /// An object at the requested version, with its sealed values decrypted.
     pub(super) fn json<'a>(&self, object: &'a Object) -> Cow<'a, [u8]> {
         if object.annotation(Seal::NAME).is_some() {
             let opened = self.opener.0.opened(object).value();
@@ -100,7 +100,7 @@ impl Shape {
         Cow::Owned(shown.to_string().into_bytes())
     }
 
-    /// An answer with one object.
+    /// A response with one object.
     pub(super) fn one(&self, code: StatusCode, object: &Object) -> Response {
         match self.accepted.form {
             Form::Objects => self.bytes(code, self.json(object).into_owned()),
@@ -115,12 +115,12 @@ impl Shape {
         }
     }
 
-    /// An answer that is not a stored object.
+    /// A response that is not a stored object.
     pub(super) fn value(&self, code: StatusCode, value: &Value) -> Response {
         self.bytes(code, value.to_string().into_bytes())
     }
 
-    /// An answer with this JSON in the requested format.
+    /// A response with this JSON in the requested format.
     fn bytes(&self, code: StatusCode, mut json: Vec<u8>) -> Response {
         let media = match self.accepted.format {
             Format::Yaml => {
@@ -144,8 +144,8 @@ impl Shape {
         (code, headers, json).into_response()
     }
 
-    /// A list. The server builds each piece when the client has read the one before, so that a
-    /// large list needs the memory of one piece.
+    /// A list response. Each chunk is built once the client has read the previous one, so a large
+    /// list needs only one chunk of memory.
     pub(super) fn list(&self, meta: &ListMeta, objects: Vec<Object>) -> Response {
         let meta = serde_json::to_string(meta).unwrap_or_default();
         let size: usize = objects.iter().map(|object| object.bytes().len()).sum();
@@ -193,7 +193,7 @@ fn head(kind: &str, api_version: &str, meta: &str) -> Vec<u8> {
         .into_bytes()
 }
 
-/// The pieces of a list, from its first byte to its last.
+/// The chunks of a list response.
 struct Pieces {
     shape: Shape,
     /// The metadata of the list; `None` after the head is sent.
@@ -254,7 +254,7 @@ pub(super) fn success(code: StatusCode) -> Value {
     body
 }
 
-/// Compresses pieces on demand: compressed bytes wait no longer than for the next piece.
+/// Compresses chunks on demand: compressed bytes are buffered at most until the next chunk.
 fn compressed(
     pieces: impl Iterator<Item = Bytes> + Send + 'static,
 ) -> impl stream::Stream<Item = std::io::Result<Bytes>> + Send + 'static {

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use state::Part;
 
 use super::{
-    Ask, answer::Shape, body, managed_fields, options::WriteOptions, patching, warning, write,
+    ParsedRequest, answer::Shape, body, managed_fields, options::WriteOptions, patching, warning,
+    write,
 };
 use crate::{
     Api, Failure,
@@ -18,7 +19,7 @@ use crate::{
 const DECISIONS: [&str; 2] = ["Approved", "Denied"];
 
 /// Writes the conditions, labels and annotations of a certificate request, and no other field.
-pub(super) async fn serve(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+pub(super) async fn serve(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let now = api.backend.now();
     let shape = Shape::of(ask, false, now)?;
     let is_patch = ask.verb == "patch";

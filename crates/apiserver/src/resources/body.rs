@@ -8,7 +8,7 @@ use axum::{
 use kinds::{FieldError, Reason, Strictness};
 use serde_json::Value;
 
-use super::Ask;
+use super::ParsedRequest;
 use crate::{
     Api, Failure,
     codec::{self, BodyValue, CodecError},
@@ -20,11 +20,11 @@ pub(crate) fn decode(headers: &HeaderMap, bytes: &Bytes, kind: &str) -> Result<V
     read(headers, bytes, kind).map(|decoded| decoded.value)
 }
 
-/// Reads the body of a write. With strict validation, duplicate fields are refused together with
-/// unknown ones; else they become warnings, unless the client ignores them.
+/// Reads the body of a write. With strict validation, duplicate fields are rejected along with
+/// unknown ones; otherwise they become warnings, unless the client ignores them.
 pub(super) fn sent(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     strictness: Strictness,
 ) -> Result<(Value, Vec<FieldError>), Failure> {
     let BodyValue { value, problems } = read(&ask.headers, &ask.body, &ask.info.kind)?;
@@ -66,8 +66,8 @@ fn read(headers: &HeaderMap, bytes: &Bytes, kind: &str) -> Result<BodyValue, Fai
     }
 }
 
-/// Gives a value without `apiVersion` and `kind` those of its path, and refuses other ones.
-pub(super) fn identify(ask: &Ask, value: &mut Value) -> Result<(), Failure> {
+/// Defaults `apiVersion` and `kind` from the path, and rejects values that do not match it.
+pub(super) fn identify(ask: &ParsedRequest, value: &mut Value) -> Result<(), Failure> {
     let kind = value["kind"].as_str().unwrap_or_default();
     let is_other = !kind.is_empty() && ask.info.kind != kind;
     if is_other && ask.info.is_custom() && value["apiVersion"] == ask.api_version.as_str() {

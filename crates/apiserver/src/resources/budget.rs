@@ -20,7 +20,7 @@ use crate::{
     failure::{Cause, Details},
 };
 
-/// Most evictions of one budget that are under way, as in Kubernetes.
+/// Maximum number of in-flight evictions per budget, as in Kubernetes.
 const NOTED_MAX: usize = 2000;
 /// Seconds that a client should wait for a budget whose pods are not counted yet.
 const UNCOUNTED_SECONDS: u32 = 10;
@@ -72,7 +72,7 @@ fn guards(budget: &PodDisruptionBudget, pod: &Object) -> bool {
     selector.is_some_and(|selector| selector.matches(pod.meta().labels.as_ref()))
 }
 
-/// Whether the policy of the budget lets a pod that is not ready go without taking a disruption.
+/// Whether the budget's policy allows evicting an unready pod without using up a disruption.
 fn is_spared(
     budget: &PodDisruptionBudget,
     status: &PodDisruptionBudgetStatus,

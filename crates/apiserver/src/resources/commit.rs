@@ -1,10 +1,10 @@
-//! A write that becomes a commit: turns the request into a change of the repository.
+//! Turns a write request into a commit to the repository.
 //!
-//! The server gets the manifests of the object before and after the write
-//! ([`kinds::as_manifest()`]), finds the file, checks that the changed file yields the wanted
-//! object, and pushes the commit ([`commit`](crate::GitOpsBackend::commit),
-//! docs/adr/0021-writes-become-commits.md). The answer is the admitted object, with the fields that
-//! programs keep in it; those fields go into the log.
+//! The server takes the object's manifests before and after the write ([`kinds::as_manifest()`]),
+//! finds the file, verifies that the changed file produces the desired object, and pushes the
+//! commit ([`commit`](crate::GitOpsBackend::commit), docs/adr/0021-writes-become-commits.md). The
+//! response is the applied object, including the bookkeeping fields that clients store in it; those
+//! fields go to the Raft log.
 
 use axum::http::{StatusCode, header};
 use k8s_openapi::api::core::v1::Secret;
@@ -13,37 +13,36 @@ use model::{CommitFailure, CommitId, Key, Object, Seal};
 use serde_json::Value;
 use state::{Command, Expect, Op, Origin, Part, View};
 
-use super::{Ask, propose::WriteResult};
+use super::{ParsedRequest, propose::WriteResult};
 use crate::{
     Api, Failure, WriteRequest,
     failure::{Cause, Details},
 };
 
-/// Most attempts to write the fields that programs keep in an object, while controllers write the
-/// same object. After that the client gets a conflict, and its next attempt writes only these
-/// fields.
+/// Maximum attempts to write an object's bookkeeping fields while controllers write the same
+/// object. After that the client gets a conflict, and its next attempt writes only these fields.
 const NOTES_TRIES_MAX: usize = 10;
 
-/// Most characters of a program's name in a commit.
+/// Maximum length of a client name in a commit, in characters.
 const PROGRAM_CHARS_MAX: usize = 64;
 
-/// The reason why the cluster cannot seal a value, and the way to a key.
-pub const NO_KEY: &str = "the cluster has no key for that: make one with `mainstay seal --keygen \
-                          age.key` and name it on every server as source.decryption.ageKeyFile";
+/// Why the cluster cannot seal a value, and how to configure a key.
+pub const NO_KEY: &str = "the cluster has no encryption key: generate one with `mainstay seal --keygen age.key` and set \
+     source.decryption.ageKeyFile on every server";
 
-/// The reason of a conflict between a write and a commit: to repeat the write on the newer object
-/// would undo the change of another user.
+/// The reason for a conflict between a write and a commit: retrying the write on the newer object
+/// would undo another user's change.
 const REAL: &str = "ChangedInGit";
 
-/// Refuses a new Secret when the cluster has no key to seal it: every reader of the repository
-/// could read the Secret.
-pub(super) fn check_sealable(api: &Api, ask: &Ask, key: &Key) -> Result<(), Failure> {
+/// Rejects a new Secret if the cluster has no key to seal it: anyone with access to the repository
+/// could read it.
+pub(super) fn check_sealable(api: &Api, ask: &ParsedRequest, key: &Key) -> Result<(), Failure> {
     if !key.is::<Secret>() || !api.backend.recipients().is_empty() {
         return Ok(());
     }
     let why = format!(
-        "its namespace belongs to Git, where it has to be sealed, and {NO_KEY}, or create the \
-         secret in a namespace that says mainstay.io/writes: direct"
+        "its namespace is managed in Git, where secrets must be sealed, but {NO_KEY}, or create the secret in a \
+         namespace marked mainstay.io/writes: direct"
     );
     Err(Failure::refused(&ask.info, &key.name, &why))
 }
@@ -52,7 +51,7 @@ pub(super) fn check_sealable(api: &Api, ask: &Ask, key: &Key) -> Result<(), Fail
 /// it would be stored.
 pub(super) async fn create(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     sent: Value,
     made: &Object,
 ) -> Result<Object, Failure> {
@@ -64,7 +63,7 @@ pub(super) async fn create(
 /// Changes an object by a commit; `before` is the object that the writer saw.
 pub(super) async fn change(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     before: &Object,
     after: &Object,
 ) -> Result<Object, Failure> {
@@ -88,7 +87,11 @@ fn called(view: &View, key: &Key, commit: &CommitId) -> Key {
 }
 
 /// Deletes an object from Git by a commit; the live object may still wait for its finalizers.
-pub(super) async fn delete(api: &Api, ask: &Ask, live: &Object) -> Result<WriteResult, Failure> {
+pub(super) async fn delete(
+    api: &Api,
+    ask: &ParsedRequest,
+    live: &Object,
+) -> Result<WriteResult, Failure> {
     push(api, ask, live.key(), Some(kinds::as_manifest(live.value())), None).await?;
     let left = api.view().object(live.key()).cloned();
     let gone = left.is_none();
@@ -97,24 +100,23 @@ pub(super) async fn delete(api: &Api, ask: &Ask, live: &Object) -> Result<WriteR
 
 async fn push(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     key: &Key,
     before: Option<Value>,
     after: Option<Value>,
 ) -> Result<CommitId, Failure> {
     let (key, author, via) = (key.clone(), ask.user.name.clone(), via(ask));
-    let from = if before.is_none() { "belongs in Git" } else { "comes from Git" };
+    let from = if before.is_none() { "must be stored in Git" } else { "is managed in Git" };
     let request =
         WriteRequest { key: key.clone(), before, after, author: author.clone(), via, adopt: false };
     let made = api.backend.commit(request).await;
     made.map_err(|why| failure(&ask.info, &key, &author, from, why))
 }
 
-/// Writes the changes to the fields that programs keep in an object; returns the object with these
-/// changes.
+/// Writes changes to an object's bookkeeping fields; returns the object with these changes.
 pub(super) async fn with_notes(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     key: &Key,
     before: Option<&Object>,
     after: &Object,
@@ -134,9 +136,9 @@ pub(super) async fn with_notes(
     Err(Failure::modified(&ask.info, &key.name))
 }
 
-/// The live object with the write's changes to the fields that programs keep in an object, and no
-/// other changes. kubectl notes the last applied manifest in plain text: for a sealed object, the
-/// values are left out of that note.
+/// The live object with only the write's changes to bookkeeping fields. kubectl records the last
+/// applied manifest unencrypted, so for a sealed object the values are omitted from that
+/// annotation.
 pub(super) fn noted(
     live: &Object,
     before: Option<&Object>,
@@ -158,8 +160,8 @@ pub(super) fn is_real_conflict(failure: &Failure) -> bool {
     causes.into_iter().any(|cause| cause.reason == REAL)
 }
 
-/// The program of the client, reduced to characters that cannot forge a line of a commit message.
-fn via(ask: &Ask) -> String {
+/// The client name, restricted to characters that cannot forge a line of a commit message.
+fn via(ask: &ParsedRequest) -> String {
     let agent = ask.headers.get(header::USER_AGENT).and_then(|value| value.to_str().ok());
     let agent = agent.and_then(|agent| agent.split_whitespace().next()).unwrap_or_default();
     let safe = |c: &char| c.is_ascii_alphanumeric() || "._/+-".contains(*c);
@@ -175,14 +177,14 @@ fn via(ask: &Ask) -> String {
     format!("{program} ({part})")
 }
 
-/// The answer when no commit was made; `from` says how the object is related to Git.
+/// The error when no commit was created; `from` describes how the object relates to Git.
 fn failure(info: &KindInfo, key: &Key, author: &str, from: &str, why: CommitFailure) -> Failure {
     match why {
         CommitFailure::Conflict { fields, other } => {
             let named = fields.join(", ");
             let text = format!(
-                "{other} changed {named} meanwhile, and {author} wants something else of it: read \
-                 it again and decide"
+                "{other} modified {named} concurrently, which conflicts with the change by {author}; review the \
+                 latest version and try again"
             );
             let cause = |field: String| Cause {
                 reason: REAL.to_owned(),
@@ -197,11 +199,12 @@ fn failure(info: &KindInfo, key: &Key, author: &str, from: &str, why: CommitFail
         CommitFailure::Exists => Failure::exists(info, &key.name),
         CommitFailure::Refused(problems) => {
             let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
-            let why = format!("it {from}, and this cannot be committed: {}", lines.join("; "));
+            let why =
+                format!("it {from}, but this change cannot be committed: {}", lines.join("; "));
             Failure { problems, ..Failure::refused(info, &key.name, &why) }
         }
         CommitFailure::Forbidden(text) => {
-            let why = format!("it {from}, and the commit was not taken: {text}");
+            let why = format!("it {from}, but the commit was rejected: {text}");
             Failure::refused(info, &key.name, &why)
         }
         CommitFailure::OverQuota(text) => {
@@ -210,7 +213,7 @@ fn failure(info: &KindInfo, key: &Key, author: &str, from: &str, why: CommitFail
         CommitFailure::Unavailable(text) => Failure::of(
             StatusCode::SERVICE_UNAVAILABLE,
             "ServiceUnavailable",
-            format!("{key} {from}, and the commit could not be made: {text}"),
+            format!("{key} {from}, but the commit could not be created: {text}"),
         ),
     }
 }

@@ -1,12 +1,12 @@
-//! `kubectl get componentstatuses`: the health of this server, as the components that Kubernetes'
-//! clients expect. The answer is made at each request; nothing is stored.
+//! `kubectl get componentstatuses`: the health of this server, as the components that Kubernetes
+//! clients expect. Computed per request; nothing is stored.
 
 use axum::{http::StatusCode, response::Response};
 use model::Object;
 use serde_json::{Value, json};
 
 use super::{
-    Ask,
+    ParsedRequest,
     answer::{ListMeta, Shape},
     options::Filter,
 };
@@ -18,8 +18,8 @@ const LED: [&str; 2] = ["controller-manager", "scheduler"];
 /// The check that fails when there is no leader.
 const LEADER: &str = "leader";
 
-/// Answers with one component, or with all.
-pub(super) async fn serve(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+/// Returns one component, or all of them.
+pub(super) async fn serve(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, ask.verb == "list", api.backend.now())?;
     let mut all = components(&api.backend.checks().await);
     if ask.verb == "list" {

@@ -1,8 +1,8 @@
-//! Custom objects at the version of a request, where the versions of their kind need a webhook.
+//! Converts custom objects to the requested version, for kinds that need a conversion webhook.
 //!
 //! In: stored objects, or the value of a write. Out: the same at another version. An object is
 //! stored at the version marked `storage`; an object from Git keeps the version of its manifest,
-//! because the repository says what is stored.
+//! because the repository determines what is stored.
 
 use std::borrow::Cow;
 
@@ -13,13 +13,13 @@ use serde_json::Value;
 use smol_str::SmolStr;
 use state::View;
 
-use super::{Ask, options::Filter};
+use super::{ParsedRequest, options::Filter};
 use crate::{Api, Failure, conversion::convert};
 
 /// An object at the requested version.
 pub(super) async fn shown<'a>(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     object: &'a Object,
 ) -> Result<Cow<'a, Object>, Failure> {
     at(api, &ask.info, &ask.api_version, object).await
@@ -37,14 +37,14 @@ pub(super) async fn at<'a>(
     }
     let converted = all_at(api, info, api_version, vec![object.clone()]).await?;
     let first = converted.into_iter().next();
-    first.map(Cow::Owned).ok_or_else(|| Failure::internal("a conversion gave no object"))
+    first.map(Cow::Owned).ok_or_else(|| Failure::internal("conversion returned no object"))
 }
 
 /// All objects of a collection at the requested version, if the selector reads fields that the
 /// stored version may name differently.
 pub(super) async fn to_select(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     view: &View,
     filter: &Filter,
 ) -> Result<Option<Vec<Object>>, Failure> {
@@ -81,11 +81,11 @@ pub(super) struct StoredForm {
     pub(super) warnings: Vec<FieldError>,
 }
 
-/// Converts the value of a write to the version at which it is stored. A value of another version
-/// is checked by its own schema first; the mistakes in it are the inner error.
+/// Converts the value of a write to its storage version. A value at another version is first
+/// validated against its own schema; those errors are the inner error.
 pub(super) async fn to_stored(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     view: &View,
     value: Value,
     live: Option<&Object>,

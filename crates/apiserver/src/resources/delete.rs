@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use state::{DELETED, Expect, NewEvent, Op, Part, View};
 
 use super::{
-    Ask,
+    ParsedRequest,
     answer::{self, ListMeta, Shape},
     body, commit, conversion,
     options::{self, Filter},
@@ -55,13 +55,13 @@ fn not_valid(field: &str, reason: Reason, detail: String) -> Failure {
 
 impl DeleteOptions {
     /// Reads the options from the body; options that the body does not set come from the query.
-    fn of(ask: &Ask) -> Result<Self, Failure> {
+    fn of(ask: &ParsedRequest) -> Result<Self, Failure> {
         let mut value = json!({});
         if !ask.body.is_empty() {
             value = body::decode(&ask.headers, &ask.body, "DeleteOptions")?;
             let kind = value["kind"].as_str().unwrap_or("DeleteOptions");
             if kind != "DeleteOptions" {
-                let text = format!("no kind {kind:?} is registered for the options of a deletion");
+                let text = format!("no kind {kind:?} is registered for delete options");
                 return Err(Failure::bad_request(text));
             }
         }
@@ -91,7 +91,7 @@ impl DeleteOptions {
             )));
         }
         Ok(Self {
-            // Kubernetes counts a negative time as one second.
+            // Kubernetes treats a negative grace period as one second.
             grace_seconds: grace.map(|seconds| if seconds < 0 { 1 } else { seconds }),
             propagation: propagation(value)?,
             uid: text(&value["preconditions"]["uid"]),
@@ -140,14 +140,14 @@ fn propagation(value: &Value) -> Result<Option<Propagation>, Failure> {
 }
 
 /// Deletes one object.
-pub(super) async fn one(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+pub(super) async fn one(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let options = DeleteOptions::of(ask)?;
     kept(&ask.info, &ask.resource.name)?;
     let view = api.view();
     let live = view.object(&ask.key());
     let live = live.ok_or_else(|| Failure::no_object(&ask.info, &ask.resource.name))?;
-    let warnings = judge_deletion(api, ask, &view, live, &options).await?;
+    let warnings = admit_deletion(api, ask, &view, live, &options).await?;
     let written = delete(api, ask, &view, live, &options).await?;
     let mut response = match written.gone && !ask.info.delete_gives_object() {
         true => shape.value(StatusCode::OK, &gone(&ask.info, &written.object)),
@@ -157,12 +157,12 @@ pub(super) async fn one(api: &Api, ask: &Ask) -> Result<Response, Failure> {
         }
     };
     let back = comes_back(&view, live).filter(|_| live.key().is::<Pod>() && !options.dry_run);
-    let back = back.map(|why| format!("it comes back: {why}"));
+    let back = back.map(|why| format!("the pod will be recreated: {why}"));
     let record = deleted_nodes::record(&view, live, api.backend.now());
     let is_shut_out = record.filter(|_| !options.dry_run).map(|_| {
         format!(
-            "{} is shut out until it joins again: its agent gets no session, and its certificate is \
-             not renewed",
+            "access for {} is revoked until it rejoins: its agent cannot open a session, and its certificate will \
+             not be renewed",
             live.key().name
         )
     });
@@ -178,10 +178,10 @@ pub(super) async fn one(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     Ok(response)
 }
 
-/// Asks admission whether an object may be deleted; returns the warnings for the client.
-async fn judge_deletion(
+/// Runs admission for a deletion; returns the warnings for the client.
+async fn admit_deletion(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     view: &View,
     live: &Object,
     options: &DeleteOptions,
@@ -195,7 +195,7 @@ async fn judge_deletion(
         live: Some(live),
     };
     let mut warnings = admission::validate_deletion(&attempt, options.dry_run)?;
-    let more = admission::ask_without_change(api, &attempt, None, options.dry_run).await?;
+    let more = admission::call_without_object(api, &attempt, None, options.dry_run).await?;
     warnings.extend(more);
     Ok(warnings)
 }
@@ -214,9 +214,9 @@ fn gone(info: &KindInfo, object: &Object) -> Value {
     status
 }
 
-/// Deletes every object that matches the selectors. The first object that cannot be deleted ends
-/// the request, and the answer is its failure.
-pub(super) async fn collection(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+/// Deletes every object that matches the selectors. Stops at the first object that cannot be
+/// deleted, and returns that error.
+pub(super) async fn collection(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, true, api.backend.now())?;
     let filter = Filter::of(ask)?;
     let options = DeleteOptions::of(ask)?;
@@ -233,7 +233,7 @@ pub(super) async fn collection(api: &Api, ask: &Ask) -> Result<Response, Failure
     };
     let mut deleted = Vec::new();
     for live in found {
-        if let Err(failure) = judge_deletion(api, ask, &view, live, &options).await {
+        if let Err(failure) = admit_deletion(api, ask, &view, live, &options).await {
             return Ok(failure.into_response());
         }
         match delete(api, ask, &view, live, &options).await {
@@ -249,7 +249,7 @@ pub(super) async fn collection(api: &Api, ask: &Ask) -> Result<Response, Failure
     Ok(shape.list(&meta, deleted))
 }
 
-/// Refuses to delete an object that every cluster needs.
+/// Rejects deleting an object that every cluster needs.
 fn kept(info: &KindInfo, name: &str) -> Result<(), Failure> {
     let system = |(class, _): &(&str, i32)| *class == name;
     match (info.group.as_str(), info.plural.as_str()) {
@@ -268,7 +268,7 @@ fn kept(info: &KindInfo, name: &str) -> Result<(), Failure> {
 /// time, tries again.
 pub(super) async fn delete(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     view: &View,
     live: &Object,
     options: &DeleteOptions,
@@ -292,7 +292,7 @@ pub(super) async fn delete(
 
 async fn delete_once(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     view: &View,
     live: &Object,
     options: &DeleteOptions,
@@ -304,7 +304,7 @@ async fn delete_once(
         write_path::Change { info, key, subresource: "", live: Some(live), wanted: None, user };
     let path = write_path::judge(view, api.backend.writes(), &change)?;
     let mut ops = options.ops(info, live)?;
-    // The deletion comes last: the answer shows the last change.
+    // The deletion comes last, because the response shows the last change.
     ops.splice(..0, behind_git(view, ask, live));
     ops.splice(..0, deleted_nodes::record(view, live, api.backend.now()));
     if path == write_path::WritePath::Log || options.dry_run {
@@ -322,17 +322,19 @@ async fn delete_once(
     deleted
 }
 
-/// The warning that an object comes back because its file stays, with the file's position.
+/// The warning that an object will be recreated because it is still in Git, with its file location.
 fn comes_back(view: &View, live: &Object) -> Option<String> {
     let (key, origin) = (live.key(), view.origin(live.key())?);
     let namespace = view.object(&Key::of::<Namespace>("", &key.namespace));
     let ends = live.is_terminating() || namespace.is_some_and(Object::is_terminating);
-    (!ends).then(|| format!("{} says it: to be rid of it, take it out there", origin.location()))
+    (!ends).then(|| {
+        format!("it is defined at {}; remove it there to delete it permanently", origin.location())
+    })
 }
 
-/// An event with the name of the user who deleted an object that is still in Git: the object comes
-/// back, and the event shows whom to ask.
-pub(super) fn behind_git(view: &View, ask: &Ask, live: &Object) -> Option<Op> {
+/// An event naming the user who deleted an object that is still in Git: the object will be
+/// recreated, and the event shows who deleted it.
+pub(super) fn behind_git(view: &View, ask: &ParsedRequest, live: &Object) -> Option<Op> {
     let (key, message) = (live.key(), comes_back(view, live)?);
     Some(Op::Event(NewEvent {
         regarding: key.clone(),
@@ -387,8 +389,8 @@ fn ops(info: &KindInfo, live: &Object, options: &DeleteOptions) -> Vec<Op> {
         let expect = Expect::At(live.revision());
         Op::Put { object, expect, part: Part::Main }
     });
-    // A named version must still be the live version when the log applies the deletion: a put of
-    // the same object changes nothing, and fails when there is a newer version.
+    // A specified version must still be current when the Raft log applies the deletion: a put of
+    // the same object changes nothing, and fails if there is a newer version.
     let still = options.version.is_some() && put.is_none();
     let still = still.then(|| Op::Put {
         object: live.clone(),
@@ -414,7 +416,7 @@ fn with_finalizer(live: &Object, finalizer: &str) -> Option<Object> {
     Object::from_value(&value).ok()
 }
 
-/// The seconds that a pod gets to stop: 0 when the pod has already ended.
+/// A pod's grace period in seconds: 0 if the pod has already terminated.
 fn grace(live: &Object, options: &DeleteOptions) -> Option<i64> {
     let status = live.view::<Pod>().and_then(|pod| pod.status.as_ref());
     let phase = status.and_then(|status| status.phase.as_deref());

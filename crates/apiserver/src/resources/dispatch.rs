@@ -13,20 +13,21 @@ use smol_str::SmolStr;
 use state::View;
 
 use super::{
-    Ask, answer::Opener, component, delete, list, read, sub, too_large, warning, watch, write,
+    ParsedRequest, answer::Opener, component, delete, list, read, sub, too_large, warning, watch,
+    write,
 };
 use crate::{
     Api, BODY_BYTES_MAX, Failure, RequestInfo, ResourceInfo, User, audit::Record,
     caller::unauthorized, discovery, query::Query, request::decoded, streams,
 };
 
-/// Whether a request is for a resource that [`serve`] answers.
+/// Whether a request is for a resource that [`serve`] handles.
 pub(crate) fn is_stored(info: &RequestInfo) -> bool {
     let resource = info.resource.as_ref().filter(|_| info.path.starts_with("/api"));
     resource.is_some_and(ResourceInfo::is_stored)
 }
 
-/// Answers a request for a resource.
+/// Handles a request for a resource.
 pub(crate) async fn serve(api: &Api, request: Request) -> Response {
     let (parts, body) = request.into_parts();
     match answer(api, parts, body).await {
@@ -61,7 +62,8 @@ async fn answer(api: &Api, parts: Parts, body: Body) -> Result<Response, Failure
     }
     let (verb, headers) = (request.verb, parts.headers);
     let opener = Opener(api.backend.clone());
-    let ask = Ask { user, verb, resource, info, api_version, query, headers, body, opener };
+    let ask =
+        ParsedRequest { user, verb, resource, info, api_version, query, headers, body, opener };
     if !ask.takes_any() {
         api.backend.barrier().await.map_err(|failure| ask.unconfirmed(failure))?;
     }
@@ -72,8 +74,8 @@ async fn answer(api: &Api, parts: Parts, body: Body) -> Result<Response, Failure
     Ok(response)
 }
 
-/// Answers a read request, by verb.
-async fn dispatch(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+/// Dispatches a parsed request by verb.
+async fn dispatch(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     if ask.info.is_found_out() {
         return component::serve(api, ask).await;
     }

@@ -1,7 +1,7 @@
-//! The field paths by which Kubernetes reports mistakes, where they are not those of the manifest.
+//! The field paths that Kubernetes uses in errors, where they differ from the manifest's.
 //!
-//! Kubernetes validates a CustomResourceDefinition in an internal form, in which the fields that
-//! are equal in all versions belong to the spec. Problems in commits keep the manifest's paths.
+//! Kubernetes validates a CustomResourceDefinition in an internal form, in which fields that are
+//! equal in all versions belong to the spec. Problems in commits keep the manifest's paths.
 
 use kinds::{FieldError, KindInfo};
 use serde_json::Value;
@@ -41,7 +41,7 @@ impl ErrorPaths {
         Self::Definition(SHARED.into_iter().filter(|entry| is_shared(entry.0)).collect())
     }
 
-    /// The errors with Kubernetes' paths; a mistake in a shared field is reported once.
+    /// The errors with Kubernetes' paths; an error in a shared field is reported once.
     pub(super) fn rename(&self, mut errors: Vec<FieldError>) -> Vec<FieldError> {
         for error in errors.iter_mut().filter(|error| !error.reason.is_decoding()) {
             match self {

@@ -29,7 +29,7 @@ struct Requirement {
 }
 
 impl Fields {
-    /// Reads `a=b,c!=d`, and refuses fields that the kind does not support in selectors.
+    /// Parses `a=b,c!=d`, and rejects fields that the kind does not support in selectors.
     pub(super) fn parse(
         info: &Arc<KindInfo>,
         api_version: &str,

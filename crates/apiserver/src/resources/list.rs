@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use state::View;
 
 use super::{
-    Ask,
+    ParsedRequest,
     answer::{ListMeta, Shape},
     conversion,
     options::{self, Filter, Match, ReadVersion},
@@ -55,7 +55,7 @@ impl Token {
         let token: Self = serde_json::from_slice(&bytes).map_err(|e| wrong(e.to_string()))?;
         match token.start.contains('/') && token.v == "meta.k8s.io/v1" {
             true => Ok(token),
-            false => Err(wrong("it is of another server".to_owned())),
+            false => Err(wrong("it was issued by a different server".to_owned())),
         }
     }
 
@@ -77,8 +77,8 @@ impl Token {
     }
 }
 
-/// Answers with a collection.
-pub(super) async fn list(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+/// Returns a collection.
+pub(super) async fn list(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let now = api.backend.now();
     let shape = Shape::of(ask, true, now)?;
     let filter = Filter::of(ask)?;
@@ -87,7 +87,7 @@ pub(super) async fn list(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     let token = ask.query.get("continue").map(Token::read).transpose()?;
     let view = match &token {
         Some(token) => view_of_token(api, ask, token, now)?,
-        None => view_as_asked(api, ask, matching).await?,
+        None => requested_view(api, ask, matching).await?,
     };
     let (from, kind) = (token.as_ref(), ask.info.group_kind());
     let revision = view.revision();
@@ -102,15 +102,15 @@ pub(super) async fn list(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     Ok(shape.list(&page.meta, objects))
 }
 
-/// The most objects of a page; `None` for no limit.
-fn limit(ask: &Ask) -> Result<Option<usize>, Failure> {
+/// The maximum number of objects per page; `None` for no limit.
+fn limit(ask: &ParsedRequest) -> Result<Option<usize>, Failure> {
     let limit = options::number(&ask.query, "limit")?.filter(|limit| *limit > 0);
-    // A list "at any version" is answered whole, as Kubernetes does from its watch cache.
+    // A list "at any version" is not paginated, as when Kubernetes serves it from its watch cache.
     let whole = ask.takes_any() && ask.query.get("continue").is_none();
     Ok(limit.filter(|_| !whole).and_then(|limit| usize::try_from(limit).ok()))
 }
 
-async fn view_as_asked(api: &Api, ask: &Ask, matching: Match) -> Result<View, Failure> {
+async fn requested_view(api: &Api, ask: &ParsedRequest, matching: Match) -> Result<View, Failure> {
     let version = options::version(&ask.query);
     let version =
         version.map_err(|e| Failure::bad_request(format!("invalid resource version: {e}")))?;
@@ -125,7 +125,12 @@ async fn view_as_asked(api: &Api, ask: &Ask, matching: Match) -> Result<View, Fa
 
 /// The state at the first page of a list; when that is no longer available, a failure that tells
 /// the client how to continue.
-fn view_of_token(api: &Api, ask: &Ask, token: &Token, now: Timestamp) -> Result<View, Failure> {
+fn view_of_token(
+    api: &Api,
+    ask: &ParsedRequest,
+    token: &Token,
+    now: Timestamp,
+) -> Result<View, Failure> {
     if ask.query.get("resourceVersion").is_some_and(|version| version != "0") {
         let text = "specifying resource version is not allowed when using continue";
         return Err(Failure::bad_request(text));

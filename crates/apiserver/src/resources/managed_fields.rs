@@ -9,7 +9,7 @@ use kinds::Reason;
 use model::Object;
 use serde_json::{Map, Value};
 
-use super::{Ask, options};
+use super::{ParsedRequest, options};
 use crate::{
     Api, Failure,
     patch::{
@@ -26,8 +26,9 @@ use crate::{
 /// Subresources whose writes get entries of their own.
 const WRITTEN: [&str; 5] = ["approval", "ephemeralcontainers", "resize", "scale", "status"];
 
-/// Refuses a patch with wrong options: an apply must name a manager, other patches have no `force`.
-pub(super) fn check(ask: &Ask) -> Result<(), Failure> {
+/// Rejects a patch with invalid options: an apply must specify a manager, and other patches cannot
+/// use `force`.
+pub(super) fn check(ask: &ParsedRequest) -> Result<(), Failure> {
     let refuse = |field: &str, reason: Reason, detail: &str| {
         Err(options::not_valid("PatchOptions", field, reason, detail.to_owned()))
     };
@@ -44,8 +45,8 @@ pub(super) fn check(ask: &Ask) -> Result<(), Failure> {
     }
 }
 
-/// The manager: the one that the request names, else the client's program.
-fn manager(ask: &Ask) -> String {
+/// The field manager: the one specified in the request, or else the client name.
+fn manager(ask: &ParsedRequest) -> String {
     if let Some(name) = ask.query.get("fieldManager") {
         return name.to_owned();
     }
@@ -55,7 +56,7 @@ fn manager(ask: &Ask) -> String {
     if name.is_empty() { "unknown".to_owned() } else { name }
 }
 
-fn writer(api: &Api, ask: &Ask) -> Writer {
+fn writer(api: &Api, ask: &ParsedRequest) -> Writer {
     Writer {
         manager: manager(ask),
         api_version: ask.api_version.to_string(),
@@ -71,14 +72,14 @@ fn writer(api: &Api, ask: &Ask) -> Writer {
     }
 }
 
-fn schema(ask: &Ask) -> Schema<'_> {
+fn schema(ask: &ParsedRequest) -> Schema<'_> {
     Schema::of(&ask.info, &ask.api_version)
 }
 
 /// The live object after a server-side apply, or the new one, with its managedFields.
 pub(super) fn apply(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     live: Option<&Object>,
     wanted: &Value,
 ) -> Result<Value, Failure> {
@@ -91,7 +92,7 @@ pub(super) fn apply(
 /// sent it, `next` as it will be stored.
 pub(super) fn after(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     live: Option<&Object>,
     sent: &Object,
     next: &Object,

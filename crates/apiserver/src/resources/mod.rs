@@ -1,13 +1,14 @@
-//! Objects over HTTP: all paths below `/api/…` and `/apis/…` that name a resource.
+//! Objects over HTTP: all resource paths below `/api/…` and `/apis/…`.
 //!
-//! In: a request that [`authz`](super::authz) allowed, with its [`User`]. Out: Kubernetes' answer.
-//! [`serve`] reads the request into an [`Ask`] and hands it to the file for its verb: [`read`]
-//! (get, list), [`watch`], [`mod@write`] (create, update, patch), [`delete`], [`sub`]
-//! (subresources). Reads come from a View. Writes become commands: [`propose`] writes them to the
-//! log or, for a dry run, applies them to a temporary State. Never here: changing State, the
-//! decisions of controllers, waiting without a deadline.
+//! In: a request that [`authz`](super::authz) allowed, with its [`User`]. Out: a
+//! Kubernetes-compatible response. [`serve`] parses the request into a [`ParsedRequest`] and
+//! dispatches it by verb: [`read`] (get, list), [`watch`], [`mod@write`] (create, update, patch),
+//! [`delete`],
+//! [`sub`] (subresources). Reads come from a View. Writes become commands: [`propose`] writes them
+//! to the Raft log or, for a dry run, applies them to a temporary State. Not here: changing
+//! State, controller decisions, waiting without a deadline.
 //!
-//! The places where other modules connect:
+//! Integration points for other modules:
 //!
 //! | module | place |
 //! |---|---|
@@ -19,13 +20,13 @@
 //! | tables | [`kinds::table`]: columns and cells of a kind |
 //! | streams | [`serve`](super::streams::serve), before a body is read |
 //! | tokens | [`token::create`]; [`tokens`](super::tokens) decides the content of a token |
-//! | right and path of a write | [`write_path::judge`], pure |
+//! | whether and where a write goes | [`write_path::judge`], pure |
 //! | writes that become commits | [`commit`]: the change that the repository needs |
 //! | versions of custom kinds | [`conversion`]: objects at the requested version |
 //!
-//! Lists and watches send the bytes that State keeps, without parsing them. So each item of a list
-//! carries its `kind` and `apiVersion`, which Kubernetes leaves out. Clients accept both forms:
-//! they fill in absent fields from the list.
+//! Lists and watches send the bytes stored in State without parsing them, so each list item carries
+//! its `kind` and `apiVersion`, which Kubernetes omits. Clients accept both forms: they fill in
+//! missing fields from the list.
 
 mod answer;
 mod approval;
@@ -76,8 +77,8 @@ pub use write_path::Writes;
 
 use super::{BODY_BYTES_MAX, Failure, ResourceInfo, User, query::Query};
 
-/// A request for a resource, with its parts read.
-pub(crate) struct Ask {
+/// A parsed request for a resource.
+pub(crate) struct ParsedRequest {
     pub(crate) user: User,
     pub(crate) verb: &'static str,
     pub(crate) resource: ResourceInfo,
@@ -90,7 +91,7 @@ pub(crate) struct Ask {
     opener: answer::Opener,
 }
 
-impl Ask {
+impl ParsedRequest {
     /// The requested object.
     pub(crate) fn key(&self) -> Key {
         Key::new(self.info.group_kind(), self.namespace().unwrap_or_default(), &self.resource.name)
@@ -112,8 +113,8 @@ impl Ask {
         self.query.get("resourceVersion") == Some("0")
     }
 
-    /// The answer when this server cannot confirm that its state is the newest. After any error but
-    /// 429, client-go does not resume a watch: it lists again, and skips the changes in between.
+    /// The error when this server cannot confirm that its state is current. After any error but
+    /// 429, client-go does not resume a watch: it relists, and skips the changes in between.
     fn unconfirmed(&self, failure: Failure) -> Failure {
         let has_version = self.query.get("resourceVersion").is_some_and(|v| !v.is_empty());
         if self.verb == "watch" && has_version {

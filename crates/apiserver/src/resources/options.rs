@@ -4,17 +4,17 @@ use axum::http::{HeaderMap, StatusCode, header};
 use kinds::{FieldError, Reason, Strictness};
 use model::{Revision, Selector};
 
-use super::{super::Failure, Ask, fields::Fields};
+use super::{super::Failure, ParsedRequest, fields::Fields};
 use crate::query::Query;
 
-/// The state that a reader asks for.
+/// The revision that a reader requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReadVersion {
     /// The newest revision.
     Newest,
     /// Any revision.
     Any,
-    /// This revision: at least or exactly, as `resourceVersionMatch` says.
+    /// At least or exactly this revision, depending on `resourceVersionMatch`.
     At(Revision),
 }
 
@@ -26,7 +26,7 @@ pub(super) enum Match {
     NotOlderThan,
 }
 
-/// Go's words for a text that is not a number.
+/// Go's error message for a string that is not a number.
 pub(super) fn no_number(parser: &str, text: &str) -> String {
     format!("strconv.{parser}: parsing {text:?}: invalid syntax")
 }
@@ -66,7 +66,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    pub(super) fn of(ask: &Ask) -> Result<Self, Failure> {
+    pub(super) fn of(ask: &ParsedRequest) -> Result<Self, Failure> {
         let query = &ask.query;
         let labels = query.get("labelSelector").unwrap_or_default();
         let labels =
@@ -136,7 +136,7 @@ pub(super) fn matching(query: &Query, watch: bool) -> Result<Match, Failure> {
     }
 }
 
-/// Refuses `continue` on a watch.
+/// Rejects `continue` on a watch.
 pub(super) fn no_continue(query: &Query) -> Result<(), Failure> {
     match query.get("continue") {
         Some(_) => Err(forbidden("continue", "continue is forbidden for watch")),
@@ -154,7 +154,7 @@ pub(super) fn number(query: &Query, name: &str) -> Result<Option<i64>, Failure> 
 /// The options of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct WriteOptions {
-    /// Whether to check and answer the write without storing it.
+    /// Whether to process the write without persisting it.
     pub(super) dry_run: bool,
     /// The treatment of fields that the kind does not have.
     pub(super) strictness: Strictness,
@@ -197,7 +197,7 @@ pub(super) fn dry_run(options: &str, values: &[&str]) -> Result<bool, Failure> {
 pub(super) const APPLY: &str = "application/apply-patch+yaml";
 
 /// Whether a request is a server-side apply.
-pub(super) fn is_apply(ask: &Ask) -> bool {
+pub(super) fn is_apply(ask: &ParsedRequest) -> bool {
     let media = media(&ask.headers).split(';').next().unwrap_or_default().trim();
     ask.verb == "patch" && media == APPLY
 }
@@ -206,11 +206,11 @@ pub(super) fn media(headers: &HeaderMap) -> &str {
     headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Most characters of a manager's name, as in Kubernetes: every object that the manager writes
-/// holds the name.
+/// Maximum length of a manager name in characters, as in Kubernetes: it is stored in every object
+/// that the manager writes.
 pub(super) const MANAGER_CHARS_MAX: usize = 128;
 
-/// The fault in the name of a manager; `None` for a valid name.
+/// The error in a manager name; `None` for a valid name.
 pub(super) fn name_fault(name: &str) -> Option<(Reason, String)> {
     if name.len() > MANAGER_CHARS_MAX {
         let text = format!("Too long: may not be more than {MANAGER_CHARS_MAX} bytes");

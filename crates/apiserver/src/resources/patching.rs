@@ -3,7 +3,7 @@
 use kinds::{FieldError, PatchForm, Reason, Strictness};
 use serde_json::Value;
 
-use super::{Ask, managed_fields};
+use super::{ParsedRequest, managed_fields};
 use crate::{
     Failure,
     patch::{self, Patch, PatchError, Schema},
@@ -14,9 +14,12 @@ use crate::{
     },
 };
 
-/// Reads the patch of a request. With strict validation, duplicate fields are refused; else they
-/// become warnings, unless the client ignores them.
-pub(super) fn read(ask: &Ask, strictness: Strictness) -> Result<(Patch, Vec<FieldError>), Failure> {
+/// Reads the patch of a request. With strict validation, duplicate fields are rejected; otherwise
+/// they become warnings, unless the client ignores them.
+pub(super) fn read(
+    ask: &ParsedRequest,
+    strictness: Strictness,
+) -> Result<(Patch, Vec<FieldError>), Failure> {
     let (patch, problems) = Patch::parse(&ask.body, media(&ask.headers)).map_err(failure)?;
     let forms = ask.info.patches(&ask.api_version);
     if matches!(patch, Patch::Strategic(_)) && !forms.contains(&PatchForm::Strategic) {
@@ -35,9 +38,9 @@ pub(super) fn read(ask: &Ask, strictness: Strictness) -> Result<(Patch, Vec<Fiel
     }
 }
 
-/// The mistakes in a patched object. An unknown field counts as a fault of the patch, except for a
-/// server-side apply.
-pub(super) fn not_admitted(ask: &Ask, name: &str, errors: Vec<FieldError>) -> Failure {
+/// The errors in a patched object. An unknown field is reported as an error in the patch, except
+/// for server-side apply.
+pub(super) fn not_admitted(ask: &ParsedRequest, name: &str, errors: Vec<FieldError>) -> Failure {
     let any = |reason: Reason| errors.iter().any(|error| error.reason == reason);
     let parsed = Patch::parse(&ask.body, media(&ask.headers));
     match parsed {
@@ -55,7 +58,7 @@ fn not_strict(patch: &Patch, problems: &[String]) -> Failure {
     failure(PatchError::Invalid { value: patch.to_string(), why })
 }
 
-/// Applies a patch that is not a server-side apply to a live value; refuses a result that is not a
+/// Applies a patch that is not a server-side apply to a live value; rejects a result that is not a
 /// map.
 pub(super) fn apply(schema: Schema<'_>, patch: &Patch, live: &Value) -> Result<Value, Failure> {
     let value = patch::apply(live, patch, schema).map_err(failure)?;

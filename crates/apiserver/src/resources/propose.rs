@@ -1,4 +1,4 @@
-//! Runs the commands of a write: in the log or, for a dry run, on a temporary State.
+//! Runs the commands of a write: through the Raft log or, for a dry run, on a temporary State.
 
 use axum::http::StatusCode;
 use kinds::{FieldError, KindInfo, Reason};
@@ -73,11 +73,11 @@ fn done(info: &KindInfo, key: &Key, outcomes: Vec<Outcome>) -> Result<Revision, 
     match outcomes.into_iter().next() {
         Some(Outcome::Done(revision)) => Ok(revision),
         Some(Outcome::Refused(refusal)) => Err(refused(info, key, refusal)),
-        None => Err(Failure::internal("the log gave no answer")),
+        None => Err(Failure::internal("the Raft log returned no result")),
     }
 }
 
-/// A refusal of State in Kubernetes' words.
+/// A rejection by State, worded as in Kubernetes.
 fn refused(info: &KindInfo, key: &Key, refusal: Refusal) -> Failure {
     match refusal {
         Refusal::AlreadyExists(found) if found == *key => Failure::exists(info, &key.name),
@@ -95,7 +95,7 @@ fn refused(info: &KindInfo, key: &Key, refusal: Refusal) -> Failure {
     }
 }
 
-/// A refusal by State as a field error; the beginning of the message decides the reason.
+/// A rejection by State as a field error; the message prefix determines the reason.
 fn field_error(problem: Problem) -> FieldError {
     let starts = |words: &str| problem.message.starts_with(words);
     let reason = match () {

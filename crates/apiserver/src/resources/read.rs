@@ -1,4 +1,4 @@
-//! Get: answers with one object, and waits for the state that a reader asks for.
+//! Get: returns one object, and waits for the revision that a reader requests.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use model::Revision;
 use state::View;
 
 use super::{
-    Ask,
+    ParsedRequest,
     answer::Shape,
     conversion,
     options::{self, ReadVersion},
@@ -21,8 +21,8 @@ use crate::{
 /// server that lags behind catches up.
 const FUTURE_SECONDS_MAX: u64 = 3;
 
-/// Answers with one object.
-pub(super) async fn get(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+/// Returns one object.
+pub(super) async fn get(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let version = options::version(&ask.query).map_err(options::without_reason)?;
     let view = view_at_least(api, version).await?;
@@ -39,7 +39,7 @@ pub(super) async fn view_at_least(api: &Api, version: ReadVersion) -> Result<Vie
     let reached = views.wait_for(|view| view.revision() >= revision);
     match tokio::time::timeout(limit, reached).await {
         Ok(Ok(view)) => Ok(view.clone()),
-        Ok(Err(_)) => Err(Failure::unavailable("the server is stopping")),
+        Ok(Err(_)) => Err(Failure::unavailable("the server is shutting down")),
         Err(_) => Err(too_large(revision, api.view().revision())),
     }
 }

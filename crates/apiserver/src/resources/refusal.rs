@@ -1,11 +1,11 @@
-//! Refuses a body or a patch, in Kubernetes' words.
+//! Errors for a rejected body or patch, worded as in Kubernetes.
 
 use axum::http::StatusCode;
 use kinds::{FieldError, KindInfo, Reason};
 
 use crate::{Cause, Details, Failure, patch::PatchError, resources::options};
 
-/// The mistakes in an object: 400 when the body cannot be read as the kind, else 422.
+/// The errors in an object: 400 if the body cannot be decoded as the kind, otherwise 422.
 pub(super) fn not_admitted(info: &KindInfo, name: &str, errors: Vec<FieldError>) -> Failure {
     let unreadable = |strict: &str, which: &dyn Fn(&FieldError) -> String| {
         let lines: Vec<String> =
@@ -27,7 +27,7 @@ pub(super) fn not_admitted(info: &KindInfo, name: &str, errors: Vec<FieldError>)
     Failure::not_valid((&info.kind, &info.group), name, &errors)
 }
 
-/// The answer to a patch that cannot be applied, as Kubernetes gives it.
+/// The error for a patch that cannot be applied, as Kubernetes returns it.
 pub(super) fn failure(error: PatchError) -> Failure {
     let text = error.to_string();
     match error {

@@ -7,7 +7,8 @@ use serde_json::Value;
 use state::Part;
 
 use super::{
-    Ask, answer::Shape, body, managed_fields, options::WriteOptions, patching, warning, write,
+    ParsedRequest, answer::Shape, body, managed_fields, options::WriteOptions, patching, warning,
+    write,
 };
 use crate::{
     Api, Failure,
@@ -15,7 +16,7 @@ use crate::{
 };
 
 /// Changes only the part of a pod that the path names.
-pub(super) async fn serve(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+pub(super) async fn serve(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let is_patch = ask.verb == "patch";
     let name = if is_patch { "PatchOptions" } else { "UpdateOptions" };

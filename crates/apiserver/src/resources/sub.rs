@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use state::{Command, Expect, Op, Part, View};
 
 use super::{
-    Ask, answer,
+    ParsedRequest, answer,
     answer::Shape,
     approval, body, budget, conversion,
     delete::{DeleteOptions, behind_git},
@@ -25,11 +25,12 @@ use crate::{
     },
 };
 
-/// Most attempts at an eviction that meets other writes: each attempt reads the newest state.
+/// Maximum attempts for an eviction that conflicts with other writes: each attempt reads the latest
+/// state.
 const TRIES_MAX: usize = 10;
 
-/// Answers a request for a subresource.
-pub(super) async fn serve(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+/// Handles a request for a subresource.
+pub(super) async fn serve(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     match (ask.resource.subresource.as_str(), ask.verb) {
         ("status" | "approval" | "ephemeralcontainers" | "resize", "get") => {
             read::get(api, ask).await
@@ -48,12 +49,12 @@ pub(super) async fn serve(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     }
 }
 
-async fn status(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+async fn status(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     replace(api, ask, Part::Status).await
 }
 
 /// Replaces the finalizers of a namespace.
-async fn finalize(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+async fn finalize(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let value = body::decode(&ask.headers, &ask.body, &ask.info.kind)?;
     write::named_as_path(ask, &value)?;
@@ -72,7 +73,7 @@ async fn finalize(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     Ok(shape.one(StatusCode::OK, &written.object))
 }
 
-async fn replace(api: &Api, ask: &Ask, part: Part) -> Result<Response, Failure> {
+async fn replace(api: &Api, ask: &ParsedRequest, part: Part) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let options = WriteOptions::of("UpdateOptions", &ask.query)?;
     let (mut value, mut field_warnings) = body::sent(api, ask, options.strictness)?;
@@ -88,11 +89,11 @@ async fn replace(api: &Api, ask: &Ask, part: Part) -> Result<Response, Failure> 
     Ok(warning::warn(shape.one(StatusCode::OK, &object), &field_warnings))
 }
 
-fn live<'a>(ask: &Ask, view: &'a View) -> Result<&'a Object, Failure> {
+fn live<'a>(ask: &ParsedRequest, view: &'a View) -> Result<&'a Object, Failure> {
     view.object(&ask.key()).ok_or_else(|| Failure::no_object(&ask.info, &ask.resource.name))
 }
 
-async fn scale(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+async fn scale(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let view = api.view();
     let object = conversion::shown(api, ask, live(ask, &view)?).await?;
@@ -100,7 +101,7 @@ async fn scale(api: &Api, ask: &Ask) -> Result<Response, Failure> {
 }
 
 /// An object as its Scale. A spec with zero replicas is left out, as in Kubernetes.
-fn scale_of(ask: &Ask, object: &Object) -> Value {
+fn scale_of(ask: &ParsedRequest, object: &Object) -> Value {
     let value = ask.shown(object);
     let paths = ask.info.scale_paths(&ask.api_version);
     let at = |own: fn(&ScalePaths) -> &str, built_in: &str| {
@@ -157,7 +158,7 @@ fn selector_text(selector: &Value) -> String {
 }
 
 /// Changes `spec.replicas` through a Scale.
-async fn rescale(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+async fn rescale(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let is_patch = ask.verb == "patch";
     let name = if is_patch { "PatchOptions" } else { "UpdateOptions" };
@@ -188,8 +189,8 @@ async fn rescale(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     Ok(warning::warn(shape.value(StatusCode::OK, &scale_of(ask, &object)), &warnings))
 }
 
-/// The replicas that a Scale asks for. Only an absent number means zero.
-fn replicas_of(ask: &Ask, scale: &Value) -> Result<i64, Failure> {
+/// The replica count in a Scale. Only an omitted value defaults to zero.
+fn replicas_of(ask: &ParsedRequest, scale: &Value) -> Result<i64, Failure> {
     let spec = &scale["spec"];
     let replicas = match &spec["replicas"] {
         Value::Null => (spec.is_object() || spec.is_null()).then_some(0),
@@ -208,7 +209,7 @@ fn replicas_of(ask: &Ask, scale: &Value) -> Result<i64, Failure> {
 }
 
 /// An object with the values of a Scale.
-fn replaced(ask: &Ask, live: &Object, scale: &Value, replicas: i64) -> Value {
+fn replaced(ask: &ParsedRequest, live: &Object, scale: &Value, replicas: i64) -> Value {
     let mut value = ask.shown(live);
     set_replicas(ask, &mut value, replicas.into());
     let meta = &mut value["metadata"];
@@ -223,7 +224,7 @@ fn replaced(ask: &Ask, live: &Object, scale: &Value, replicas: i64) -> Value {
 }
 
 /// Sets the number of replicas at the path that the kind uses.
-fn set_replicas(ask: &Ask, value: &mut Value, replicas: Value) {
+fn set_replicas(ask: &ParsedRequest, value: &mut Value, replicas: Value) {
     let paths = ask.info.scale_paths(&ask.api_version);
     let path = paths.map_or("/spec/replicas", |paths| &paths.spec);
     let mut here = value;
@@ -234,7 +235,7 @@ fn set_replicas(ask: &Ask, value: &mut Value, replicas: Value) {
 }
 
 /// The patch of the object that follows from an applied Scale.
-fn applied(ask: &Ask, scale: &Value) -> Value {
+fn applied(ask: &ParsedRequest, scale: &Value) -> Value {
     let mut object = json!({
         "apiVersion": ask.api_version, "kind": ask.info.kind,
         "metadata": { "name": ask.resource.name },
@@ -250,7 +251,7 @@ fn applied(ask: &Ask, scale: &Value) -> Value {
     object
 }
 
-fn patched_scale(ask: &Ask, live: &Object, patch: &Patch) -> Result<Value, Failure> {
+fn patched_scale(ask: &ParsedRequest, live: &Object, patch: &Patch) -> Result<Value, Failure> {
     let mut before = scale_of(ask, live);
     // A patch without a version applies to the newest version.
     if let Some(meta) = before["metadata"].as_object_mut() {
@@ -260,7 +261,7 @@ fn patched_scale(ask: &Ask, live: &Object, patch: &Patch) -> Result<Value, Failu
     as_scale(ask, patching::apply(schema, patch, &before)?)
 }
 
-fn as_scale(ask: &Ask, mut scale: Value) -> Result<Value, Failure> {
+fn as_scale(ask: &ParsedRequest, mut scale: Value) -> Result<Value, Failure> {
     body::typed_as(&mut scale, "autoscaling/v1", "Scale")?;
     write::named_as_path(ask, &scale)?;
     Ok(scale)
@@ -276,7 +277,7 @@ fn negative(name: &str, replicas: i64) -> Failure {
 }
 
 /// Puts a pod on a node: `pods/x/binding`, or `bindings` with the pod's name in the body.
-async fn bind(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+async fn bind(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let options = WriteOptions::of("CreateOptions", &ask.query)?;
     let mut value = body::decode(&ask.headers, &ask.body, "Binding")?;
@@ -290,7 +291,9 @@ async fn bind(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     }
     let node = value["target"]["name"].as_str().unwrap_or_default();
     if node.is_empty() {
-        return Err(Failure::bad_request("target.name: Required value: the node"));
+        return Err(Failure::bad_request(
+            "target.name: Required value: must be the name of a node",
+        ));
     }
     let view = api.view();
     let object = view.object(&key).ok_or_else(|| Failure::no_object(&ask.info, &key.name))?;
@@ -305,9 +308,9 @@ async fn bind(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     Ok(shape.value(StatusCode::CREATED, &answer::success(StatusCode::CREATED)))
 }
 
-/// Deletes a pod when its disruption budget has room
+/// Deletes a pod if its disruption budget allows it
 /// (kubernetes.io/docs/concepts/scheduling-eviction/api-eviction).
-async fn evict(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+async fn evict(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let options = WriteOptions::of("CreateOptions", &ask.query)?;
     let mut value = body::decode(&ask.headers, &ask.body, "Eviction")?;
@@ -341,7 +344,7 @@ fn evicted(shape: &Shape) -> Response {
 
 async fn evict_once(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     delete_options: &DeleteOptions,
     dry_run: bool,
 ) -> Result<(), Failure> {
@@ -367,8 +370,8 @@ async fn evict_once(
     Ok(())
 }
 
-/// Whether the deletion of a pod is not a disruption: the pod has ended, never ran, or is already
-/// being deleted.
+/// Whether deleting a pod is not a disruption: it has terminated, never ran, or is already being
+/// deleted.
 fn is_free(pod: &Object) -> bool {
     let status = pod.view::<Pod>().and_then(|pod| pod.status.as_ref());
     let phase = status.and_then(|status| status.phase.as_deref()).unwrap_or("Pending");

@@ -31,7 +31,7 @@ impl Include {
     }
 }
 
-/// The beginning of a table, up to its first row.
+/// The start of a table, up to its first row.
 pub(super) fn head(shape: &Shape, version: &str, meta: &str) -> Vec<u8> {
     let columns = table::definitions(&shape.info, &shape.api_version);
     format!(

@@ -1,4 +1,4 @@
-//! Requests against a State in memory, and their answers.
+//! Requests against an in-memory State, and their responses.
 
 mod commits;
 mod custom;
@@ -67,7 +67,7 @@ async fn ask(
     send(routers(backend.clone()).tls, method, target, media, accept, body).await
 }
 
-/// Sends a request to a server that may have answered others.
+/// Sends a request to a server that may have handled others.
 async fn send(
     server: Front,
     method: &str,
@@ -93,7 +93,7 @@ async fn body(response: Response) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-/// The code and body of an answer; random ids and times are replaced.
+/// The code and body of a response; random ids and times are replaced.
 async fn reply(
     backend: &Arc<Fake>,
     method: &str,
@@ -106,8 +106,8 @@ async fn reply(
     (code, serde_json::from_str(&text).unwrap_or_else(|_| json!({ "text": text })))
 }
 
-/// One line about an answer: the code, then the message of a Status or the name and version of an
-/// object.
+/// A one-line summary of a response: the code, then the message of a Status or the name and version
+/// of an object.
 async fn line(backend: &Arc<Fake>, method: &str, target: &str, sent: Value) -> String {
     let (code, value) = reply(backend, method, target, sent).await;
     let text = |pointer: &str| value.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
@@ -218,7 +218,7 @@ fn pod(name: &str) -> Value {
     })
 }
 
-/// Warnings about a body of nonsense must not exceed the headers that clients accept.
+/// Warnings about a garbage body must not exceed the header limits of clients.
 #[tokio::test]
 async fn warnings_of_one_answer_are_bounded() {
     let backend = demo();
@@ -483,7 +483,7 @@ async fn responses_have_audit_id_and_no_cache_headers() {
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/demo/deployments";
 
-/// What must not happen: an answer without a length, or a body where only the head was requested.
+/// A response must have a length, and a HEAD response must have no body.
 #[tokio::test]
 async fn get_and_head_responses_have_content_length() {
     let backend = Fake::direct(&Cluster::web());
@@ -589,12 +589,12 @@ async fn writes_to_git_managed_objects_or_unannotated_namespaces_are_rejected() 
             ("DELETE", &commit, Value::Null),
         ],
         expect![[r#"
-            403 Forbidden: deployments.apps "web" is forbidden: it comes from Git: edit apps/web.yaml:1 and commit, or take it out of there first
-            403 Forbidden: deployments.apps "web" is forbidden: it comes from Git: edit apps/web.yaml:1 and commit, or take it out of there first
-            403 Forbidden: deployments.apps "web" is forbidden: it comes from Git: edit apps/web.yaml:1 and commit, or take it out of there first
+            403 Forbidden: deployments.apps "web" is forbidden: it is managed in Git; edit apps/web.yaml:1 and commit, or remove it from Git first
+            403 Forbidden: deployments.apps "web" is forbidden: it is managed in Git; edit apps/web.yaml:1 and commit, or remove it from Git first
+            403 Forbidden: deployments.apps "web" is forbidden: it is managed in Git; edit apps/web.yaml:1 and commit, or remove it from Git first
             201 ConfigMap a
-            403 Forbidden: configmaps "a" is forbidden: the cluster takes what it runs from Git: commit a manifest of this configmap, or mark the namespace with mainstay.io/writes: direct
-            403 Forbidden: configmaps "a" is forbidden: the cluster takes what it runs from Git: commit a manifest of this configmap, or mark the namespace with mainstay.io/writes: direct
+            403 Forbidden: configmaps "a" is forbidden: the cluster is managed through Git; commit a manifest for this configmap, or mark the namespace with mainstay.io/writes: direct
+            403 Forbidden: configmaps "a" is forbidden: the cluster is managed through Git; commit a manifest for this configmap, or mark the namespace with mainstay.io/writes: direct
             200 Pod web-1-0
             403 Forbidden: commits.mainstay.io "9f8e7d6000000000000000000000000000000001" is forbidden: only the cluster writes objects of this kind
         "#]],
@@ -637,9 +637,8 @@ async fn discovery_lists_everything_that_is_served() {
     assert_eq!(refused.status(), StatusCode::NOT_ACCEPTABLE);
 }
 
-/// Requests that Kubernetes accepted or refused because of the request itself, not because of the
-/// object's content (`tests/oracle/requests`): the answers have the same code, reason, details and
-/// causes.
+/// Requests that Kubernetes accepted or rejected because of the request itself, not the object's
+/// content (`tests/oracle/requests`): the responses have the same code, reason, details and causes.
 #[tokio::test]
 async fn responses_match_those_recorded_from_kubernetes() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/oracle/requests");
@@ -658,8 +657,8 @@ async fn responses_match_those_recorded_from_kubernetes() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-/// Cases whose message has Go's own words, or names a feature that mainstay lacks; the rest of each
-/// case is compared.
+/// Cases whose message is Go-specific or mentions a feature that mainstay does not have; the rest
+/// of each case is compared.
 const OWN_WORDS: [&str; 5] = [
     "body-empty",
     "body-not-an-object",

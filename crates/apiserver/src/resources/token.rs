@@ -5,7 +5,7 @@ use axum::{http::StatusCode, response::Response};
 use k8s_openapi::api::authentication::v1::TokenRequestSpec;
 use serde_json::{Value, json};
 
-use super::{Ask, answer::Shape, body, options::WriteOptions, write};
+use super::{ParsedRequest, answer::Shape, body, options::WriteOptions, write};
 use crate::{
     Api, Failure, headers,
     tokens::{self, GrantRequest},
@@ -14,8 +14,8 @@ use crate::{
 const VERSION: &str = "authentication.k8s.io/v1";
 const KIND: &str = "TokenRequest";
 
-/// Answers with a new token. Nothing is stored, so a dry run gives the same answer.
-pub(super) async fn create(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+/// Returns a new token. Nothing is stored, so a dry run behaves the same.
+pub(super) async fn create(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let now = api.backend.now();
     let shape = Shape::of(ask, false, now)?;
     WriteOptions::of("CreateOptions", &ask.query)?;
@@ -41,7 +41,7 @@ pub(super) async fn create(api: &Api, ask: &Ask) -> Result<Response, Failure> {
 }
 
 /// The request, with the name and the namespace of its path.
-fn read(ask: &Ask) -> Result<Value, Failure> {
+fn read(ask: &ParsedRequest) -> Result<Value, Failure> {
     let mut value = body::decode(&ask.headers, &ask.body, KIND)?;
     body::typed_as(&mut value, VERSION, KIND)?;
     // kubectl names the account only on the path.

@@ -12,7 +12,7 @@ pub(super) fn warned(text: String) -> FieldError {
     FieldError { field: String::new(), reason: Reason::Unknown, detail: text }
 }
 
-/// Adds the warnings to an answer, one header each.
+/// Adds the warnings to a response, one header each.
 pub(super) fn warn(mut response: Response, warnings: &[FieldError]) -> Response {
     for warning in warnings {
         let text = match warning.reason {
@@ -24,16 +24,16 @@ pub(super) fn warn(mut response: Response, warnings: &[FieldError]) -> Response 
     response
 }
 
-/// Most warnings of one answer: some clients read at most 100 headers.
+/// Maximum number of warnings per response: some clients read at most 100 headers.
 const WARNINGS_MAX: usize = 64;
 
-/// Most characters of all warnings of one answer, and of a warning that is cut because it does not
-/// fit: the limits of Kubernetes.
+/// Maximum characters for all warnings of a response, and for a warning that is truncated to fit:
+/// the same limits as in Kubernetes.
 const WARNING_CHARS_MAX: usize = 4096;
 
 const ONE_WARNING_CHARS_MAX: usize = 256;
 
-/// Adds one `Warning` header (RFC 7234 §5.5, as Kubernetes writes it), if there is room.
+/// Adds one `Warning` header (RFC 7234 §5.5, as Kubernetes writes it), if the limits allow.
 pub(super) fn add_warning(response: &mut Response, text: &str) {
     let there = response.headers().get_all(header::WARNING);
     let (count, taken) = there.iter().fold((0, 0), |(n, sum), value| (n + 1, sum + value.len()));

@@ -1,9 +1,9 @@
 //! Watch: sends every change of a collection, in order, from a given revision.
 //!
-//! A watcher holds only a cursor. The server makes its next lines from the history when the
-//! connection has room for them. So a client that does not read costs nothing and slows no other
-//! client; it gets 410 when the history no longer reaches back to its cursor. A line is written
-//! once for all watchers, and kept while they are likely to need it (`Lines`).
+//! A watcher holds only a cursor. The server builds its next lines from the history when the
+//! connection can accept them, so a client that does not read costs nothing and slows no other
+//! client; it gets 410 once its cursor falls out of the history. Each line is encoded once for all
+//! watchers, and cached while they are likely to need it (`Lines`).
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,7 +19,7 @@ use state::{Change, View};
 use tokio::{sync::watch, time::Instant};
 
 use super::{
-    Ask, answer,
+    ParsedRequest, answer,
     answer::Shape,
     conversion,
     fields::Fields,
@@ -82,8 +82,8 @@ struct Watcher {
     over: bool,
 }
 
-/// Answers with the changes of a collection.
-pub(super) async fn watch(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+/// Streams the changes of a collection.
+pub(super) async fn watch(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, true, api.backend.now())?;
     options::no_continue(&ask.query)?;
     options::matching(&ask.query, true)?;
@@ -248,8 +248,8 @@ impl Watcher {
         key.kind == self.kind && namespace.is_none_or(|name| key.namespace == name)
     }
 
-    /// The event that a change is for this watcher: an object that begins to match is added, one
-    /// that no longer matches is deleted.
+    /// The event for a change, as this watcher sees it: an object that starts matching is added,
+    /// and one that stops matching is deleted.
     fn event(&self, change: &Change) -> Option<Event> {
         if !self.is_watched(&change.key) {
             return None;
@@ -352,7 +352,7 @@ fn too_old(wanted: Revision, current: Revision) -> Bytes {
     failed(&Failure::expired(format!("too old resource version: {wanted} ({current})")))
 }
 
-/// The last event of a watch that cannot go on.
+/// The last event of a watch that cannot continue.
 fn failed(failure: &Failure) -> Bytes {
     let event = json!({ "type": "ERROR", "object": failure.status() });
     Bytes::from(format!("{event}\n"))

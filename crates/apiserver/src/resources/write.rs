@@ -1,4 +1,4 @@
-//! Creates, updates and patches objects: makes a command from the body of a request.
+//! Creates, updates and patches objects: builds a command from the request body.
 
 use axum::{http::StatusCode, response::Response};
 use k8s_openapi::api::core::v1::Namespace;
@@ -8,8 +8,9 @@ use serde_json::Value;
 use state::{Expect, Op, Part, View};
 
 use super::{
-    Ask, answer::Shape, body, commit, conversion, error_paths::ErrorPaths, managed_fields, options,
-    options::WriteOptions, patching, propose, propose::WriteResult, warning, write_path,
+    ParsedRequest, answer::Shape, body, commit, conversion, error_paths::ErrorPaths,
+    managed_fields, options, options::WriteOptions, patching, propose, propose::WriteResult,
+    warning, write_path,
 };
 use crate::{
     Api, Failure,
@@ -20,12 +21,12 @@ use crate::{
     resources::{refusal::not_admitted, warning::warned},
 };
 
-/// Most attempts for a write that names no version, when other writes change the object at the same
-/// time. Each attempt uses the newest version; when all fail, another client writes without a
-/// pause.
+/// Maximum attempts for a write without a version while other writes change the object
+/// concurrently. Each attempt uses the latest version; if all fail, another client is writing
+/// continuously.
 pub(super) const TRIES_MAX: usize = 5;
 
-/// Most characters of the prefix in a generated name: 63, less the five random characters.
+/// Maximum length of the prefix of a generated name: 63 minus the five random characters.
 const PREFIX_MAX: usize = 58;
 
 /// The letters at the end of generated names: without vowels, so that they form no words, and
@@ -33,7 +34,7 @@ const PREFIX_MAX: usize = 58;
 const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 
 /// Creates an object.
-pub(super) async fn create(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+pub(super) async fn create(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let options = WriteOptions::of("CreateOptions", &ask.query)?;
     takes_new(ask)?;
@@ -50,7 +51,7 @@ pub(super) async fn create(api: &Api, ask: &Ask) -> Result<Response, Failure> {
         match created(api, ask, &shape, options, wanted, &field_warnings).await {
             // The generated name is taken: try another name.
             Err(failure) if !named && failure.reason == "AlreadyExists" => {}
-            // A quota was charged by another write at the same moment: count again.
+            // Another write charged the quota concurrently: recompute.
             Err(failure) if failure.reason == "Conflict" => {}
             result => return result,
         }
@@ -59,7 +60,7 @@ pub(super) async fn create(api: &Api, ask: &Ask) -> Result<Response, Failure> {
 }
 
 /// A custom kind whose definition is being deleted accepts no new objects.
-fn takes_new(ask: &Ask) -> Result<(), Failure> {
+fn takes_new(ask: &ParsedRequest) -> Result<(), Failure> {
     if !ask.info.is_terminating() {
         return Ok(());
     }
@@ -69,7 +70,7 @@ fn takes_new(ask: &Ask) -> Result<(), Failure> {
 
 async fn created(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     shape: &Shape,
     options: WriteOptions,
     value: Value,
@@ -125,8 +126,8 @@ fn as_before(object: &Object, live: Option<&Object>) -> Object {
     Object::from_value(&value).unwrap_or_else(|_| object.clone())
 }
 
-/// Puts the namespace of the path into a value, and refuses a value with another namespace.
-pub(super) fn set_namespace(ask: &Ask, value: &mut Value) -> Result<(), Failure> {
+/// Sets a value's namespace from the path, and rejects a value with a different namespace.
+pub(super) fn set_namespace(ask: &ParsedRequest, value: &mut Value) -> Result<(), Failure> {
     if !value["metadata"].is_object() {
         value["metadata"] = serde_json::json!({});
     }
@@ -182,11 +183,11 @@ pub(super) enum Onto<'a> {
     Status(&'a Object),
 }
 
-/// Makes an object that may be stored from the wanted value: admission, decoding, defaults,
-/// validation, and the webhooks in between and at the end.
+/// Turns the desired value into a storable object: admission, decoding, defaulting and validation,
+/// with the webhooks in between and at the end.
 async fn prepare(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     view: &View,
     options: WriteOptions,
     mut value: Value,
@@ -230,7 +231,7 @@ async fn prepare(
             Err(_) => Object::from_value(&unread).ok(),
         };
         if let Some(object) = object {
-            let review = admission::ask_mutating(api, &attempt, &object, dry_run).await?;
+            let review = admission::call_mutating(api, &attempt, &object, dry_run).await?;
             webhook_warnings = review.warnings;
             if let Some(changed) = review.object {
                 let mut value = changed.value();
@@ -256,7 +257,7 @@ async fn prepare(
     admission.warnings.append(&mut webhook_warnings);
     if is_hooked {
         let object = &admitted.object;
-        let warnings = admission::ask_validating(api, &attempt, object, dry_run).await?;
+        let warnings = admission::call_validating(api, &attempt, object, dry_run).await?;
         admission.warnings.extend(warnings);
     }
     Ok((admitted, admission))
@@ -271,7 +272,7 @@ fn keep_rest(value: &mut Value, live: Value) {
     value.extend(live.into_iter().filter(|(field, _)| !WRITTEN.contains(&field.as_str())));
 }
 
-/// Refuses a new object when its namespace does not exist or is being deleted.
+/// Rejects a new object if its namespace does not exist or is being deleted.
 fn place_exists(info: &KindInfo, view: &View, value: &Value) -> Result<(), Failure> {
     let Some(namespace) = value["metadata"]["namespace"].as_str().filter(|_| info.namespaced)
     else {
@@ -302,7 +303,7 @@ fn place_exists(info: &KindInfo, view: &View, value: &Value) -> Result<(), Failu
 }
 
 /// Replaces an object.
-pub(super) async fn update(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+pub(super) async fn update(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let options = WriteOptions::of("UpdateOptions", &ask.query)?;
     let (mut value, mut field_warnings) = replacement(api, ask, options.strictness)?;
@@ -326,7 +327,7 @@ pub(super) async fn update(api: &Api, ask: &Ask) -> Result<Response, Failure> {
 /// The object from a body, which must match the path.
 fn replacement(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     strictness: Strictness,
 ) -> Result<(Value, Vec<FieldError>), Failure> {
     let (mut value, field_warnings) = body::sent(api, ask, strictness)?;
@@ -336,8 +337,8 @@ fn replacement(
     Ok((value, field_warnings))
 }
 
-/// Refuses a value whose name is missing, or differs from the name in the path.
-pub(super) fn named_as_path(ask: &Ask, value: &Value) -> Result<(), Failure> {
+/// Rejects a value whose name is missing or differs from the name in the path.
+pub(super) fn named_as_path(ask: &ParsedRequest, value: &Value) -> Result<(), Failure> {
     let on_path = ask.resource.name.as_str();
     match value["metadata"]["name"].as_str().filter(|name| !name.is_empty()) {
         Some(name) if name == on_path => Ok(()),
@@ -352,19 +353,23 @@ pub(super) fn named_as_path(ask: &Ask, value: &Value) -> Result<(), Failure> {
 }
 
 /// Changes an object by a patch.
-pub(super) async fn patch(api: &Api, ask: &Ask) -> Result<Response, Failure> {
+pub(super) async fn patch(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     patched(api, ask, Part::Main).await
 }
 
 /// Changes an object, or its status, by a patch. A server-side apply creates an object that does
 /// not exist.
-pub(super) async fn patched(api: &Api, ask: &Ask, part: Part) -> Result<Response, Failure> {
+pub(super) async fn patched(
+    api: &Api,
+    ask: &ParsedRequest,
+    part: Part,
+) -> Result<Response, Failure> {
     let shape = Shape::of(ask, false, api.backend.now())?;
     let options = WriteOptions::of("PatchOptions", &ask.query)?;
     let (patch, mut field_warnings) = patching::read(ask, options.strictness)?;
     let absent = api.view().object(&ask.key()).is_none();
     if let (Patch::Apply(applied), Part::Main, true) = (&patch, part, absent) {
-        match applied_anew(api, ask, &shape, options, applied, &field_warnings).await {
+        match create_by_apply(api, ask, &shape, options, applied, &field_warnings).await {
             // Another client created the object first: the apply now changes it.
             Err(failure) if failure.reason == "AlreadyExists" => {}
             result => return result,
@@ -387,16 +392,16 @@ pub(super) async fn patched(api: &Api, ask: &Ask, part: Part) -> Result<Response
     Ok(warning::warn(shape.one(StatusCode::OK, &object), &field_warnings))
 }
 
-fn fits_path(ask: &Ask, value: &mut Value) -> Result<(), Failure> {
+fn fits_path(ask: &ParsedRequest, value: &mut Value) -> Result<(), Failure> {
     body::identify(ask, value)?;
     set_namespace(ask, value)?;
     named_as_path(ask, value)
 }
 
 /// Creates the object of an apply, for users who may create it.
-async fn applied_anew(
+async fn create_by_apply(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     shape: &Shape,
     options: WriteOptions,
     applied: &Value,
@@ -419,12 +424,12 @@ async fn applied_anew(
     created(api, ask, shape, options, value, field_warnings).await
 }
 
-/// Writes the value that `wanted` makes from the live object at the requested version. When the
-/// value names no version and another write changes the object at the same time, tries again with
-/// the newest version.
+/// Writes the value that `wanted` derives from the live object at the requested version. If the
+/// value specifies no version and another write changes the object concurrently, retries with the
+/// latest version.
 pub(super) async fn replaced(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     options: WriteOptions,
     part: Part,
     wanted: &mut (dyn FnMut(&Object) -> Result<Value, Failure> + Send),
@@ -435,7 +440,7 @@ pub(super) async fn replaced(
         let view = api.view();
         let stored = view.object(&ask.key());
         let stored = stored.ok_or_else(|| Failure::no_object(&ask.info, &ask.resource.name))?;
-        // A sealed object is changed in the form in which clients read it: with plain values, which
+        // A sealed object is modified in the form that clients read: with decrypted values, which
         // are never stored.
         let opened = api.backend.opened(stored);
         let to = conversion::stored_version(&ask.info, &view, Some(stored));
@@ -460,7 +465,11 @@ pub(super) async fn replaced(
 }
 
 /// Whether a value names a version. A named version or uid must be that of the live object.
-pub(super) fn checked_version(ask: &Ask, live: &Object, value: &Value) -> Result<bool, Failure> {
+pub(super) fn checked_version(
+    ask: &ParsedRequest,
+    live: &Object,
+    value: &Value,
+) -> Result<bool, Failure> {
     let name = &ask.resource.name;
     let uid = value["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty());
     if let Some(uid) = uid.filter(|uid| *uid != live.uid()) {
@@ -489,8 +498,8 @@ pub(super) fn checked_version(ask: &Ask, live: &Object, value: &Value) -> Result
     }
 }
 
-/// Refuses an update that would begin the deletion of an object.
-fn keeps_alive(ask: &Ask, live: &Object, value: &Value) -> Result<(), Failure> {
+/// Rejects an update that would start deleting an object.
+fn keeps_alive(ask: &ParsedRequest, live: &Object, value: &Value) -> Result<(), Failure> {
     let fields = ["deletionTimestamp", "deletionGracePeriodSeconds"].into_iter();
     let mut set =
         fields.filter(|field| !live.is_terminating() && !value["metadata"][field].is_null());
@@ -519,7 +528,7 @@ fn needs_version(info: &KindInfo, name: &str) -> Failure {
 
 async fn replace_once(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     options: WriteOptions,
     part: Part,
     view: &View,
@@ -560,7 +569,7 @@ async fn replace_once(
     }
     let mut written = propose::write(api, &ask.info, key, ops, options.dry_run).await?;
     if written.gone && part == Part::Main {
-        // The last finalizer was removed: the answer is the object without the finalizer.
+        // The last finalizer was removed: the response is the object without it.
         written.object = next;
     }
     if options.dry_run {
@@ -570,7 +579,7 @@ async fn replace_once(
 }
 
 /// The new version of a whole object, with its managedFields.
-fn whole(api: &Api, ask: &Ask, live: &Object, next: &Object) -> Result<Object, Failure> {
+fn whole(api: &Api, ask: &ParsedRequest, live: &Object, next: &Object) -> Result<Object, Failure> {
     let own_path = kinds::only_by_own_path(live, next);
     if let Some(error) = own_path.filter(|_| ask.resource.subresource.is_empty()) {
         return Err(not_admitted(&ask.info, &live.key().name, vec![error]));
@@ -578,10 +587,10 @@ fn whole(api: &Api, ask: &Ask, live: &Object, next: &Object) -> Result<Object, F
     managed_fields::with(next, managed_fields::after(api, ask, Some(live), next, next))
 }
 
-/// The operation that stores a new version. For a sealed object, only the fields that programs keep
-/// in it are stored, because `live` and `next` have plain values.
+/// The operation that stores a new version. For a sealed object, only the bookkeeping fields are
+/// stored, because `live` and `next` contain decrypted values.
 fn put(
-    ask: &Ask,
+    ask: &ParsedRequest,
     view: &View,
     live: &Object,
     next: &Object,
@@ -593,7 +602,8 @@ fn put(
         return Ok(Op::Put { object: next.clone(), expect, part });
     };
     if kinds::as_manifest(live.value()) != kinds::as_manifest(next.value()) {
-        let why = "it is sealed, and Git leaves it alone from now on: change its file and commit";
+        let why =
+            "it is sealed, and Git no longer updates it after creation; edit its file and commit";
         return Err(Failure::refused(&ask.info, &live.key().name, why));
     }
     Ok(Op::Put { object: commit::noted(sealed, Some(live), next)?, expect, part })
@@ -603,7 +613,7 @@ fn put(
 /// same.
 fn status(
     api: &Api,
-    ask: &Ask,
+    ask: &ParsedRequest,
     view: &View,
     live: &Object,
     new: &Object,

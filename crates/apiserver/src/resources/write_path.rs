@@ -1,15 +1,15 @@
-//! Decides the path of a write: into the log, or into Git.
+//! Decides where a write goes: to the Raft log or to Git.
 //!
-//! Git holds manifests; the log holds the fields that programs keep in an object
-//! (docs/guides/kubectl-writes.md). So a write that changes the manifest of an object becomes a
-//! commit, and so does a new object, unless its namespace says otherwise: `mainstay.io/writes:
-//! refuse` answers with the place to edit, `direct` writes objects that Git does not hold straight
-//! into the log. In every namespace the log takes changes outside the manifest
-//! ([`kinds::as_manifest()`]) and objects that belong to others: Pods, objects with an owner,
-//! objects that serve a program. Autoscalers change only counts that Git leaves open
-//! (docs/adr/0034-autoscalers.md). An object that Git creates and then leaves alone may be written
-//! by every user afterwards. Claims and volumes that no file holds stay in the cluster, and so does
-//! the binding of those that a file holds.
+//! Git stores manifests; the Raft log stores the bookkeeping fields that clients keep in an object
+//! (docs/guides/kubectl-writes.md). So a write that changes an object's manifest becomes a commit,
+//! as does a new object, unless its namespace specifies otherwise: `mainstay.io/writes: refuse`
+//! rejects the write with the location to edit, and `direct` writes objects that are not in Git
+//! straight to the Raft log. In every namespace, the Raft log takes changes outside the manifest
+//! ([`kinds::as_manifest()`]) and objects that belong to something else: Pods, objects with an
+//! owner, and objects that a client uses internally. Autoscalers can only change replica counts
+//! that Git leaves unset (docs/adr/0034-autoscalers.md). An object that Git only creates can be
+//! written by any user afterward. PVCs and volumes that are not in Git stay in the cluster, as does
+//! the binding of those that are.
 
 use k8s_openapi::{
     Resource as _,
@@ -25,7 +25,7 @@ use state::{MAIN_SOURCE, View};
 
 use crate::Failure;
 
-/// The annotation or label of a namespace that decides on writes in the namespace.
+/// The namespace annotation or label that sets its write mode.
 const MARK: &str = "mainstay.io/writes";
 
 /// The default path of writes, for namespaces without [`MARK`].
@@ -34,16 +34,16 @@ pub enum Writes {
     /// Writes become commits.
     #[default]
     Commit,
-    /// Writes are refused with the advice to commit.
+    /// Writes are rejected with a hint to commit instead.
     Refuse,
-    /// Writes go into the log, unless Git owns the object: then they become commits.
+    /// Writes go to the Raft log, unless Git owns the object: then they become commits.
     Direct,
 }
 
 /// The path of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WritePath {
-    /// Straight into the log.
+    /// Directly to the Raft log.
     Log,
     /// Through the repository.
     Git,
@@ -58,7 +58,7 @@ pub(super) struct Change<'a> {
     pub(super) subresource: &'a str,
     /// The object as it is stored.
     pub(super) live: Option<&'a Object>,
-    /// The wanted object; a namespace decides by its own mark.
+    /// The desired object; for a namespace, its own write mode applies.
     pub(super) wanted: Option<&'a Object>,
     /// The writer.
     pub(super) user: &'a str,
@@ -79,8 +79,8 @@ pub(super) fn judge(
     }
     if is_local_api(change) {
         return refused(
-            "the cluster registers its own groups and those of CustomResourceDefinitions; only an \
-             APIService of another group, with spec.service, can be written"
+            "built-in and CustomResourceDefinition groups are registered automatically; only an APIService for \
+             another group, with spec.service set, can be written"
                 .to_owned(),
         );
     }
@@ -95,18 +95,17 @@ pub(super) fn judge(
         return match origin.open {
             true => Ok(WritePath::Log),
             false => refused(format!(
-                "{} says how many replicas it has: take `replicas` out of there to leave that to \
-                 an autoscaler",
+                "its replica count is set at {}; remove `replicas` there to let an autoscaler manage it",
                 origin.location()
             )),
         };
     }
-    if is_made_once(view, change) || is_started_by_hand(view, change) {
+    if is_create_only(view, change) || is_started_by_hand(view, change) {
         return Ok(WritePath::Log);
     }
     if let Some(origin) = origin.filter(|origin| origin.source != MAIN_SOURCE) {
         return refused(format!(
-            "it comes from the source {}: change {}:{} in its repository",
+            "it is managed by source {}; edit {}:{} in that repository",
             origin.source, origin.file, origin.line
         ));
     }
@@ -117,20 +116,20 @@ pub(super) fn judge(
         Some("direct") => Writes::Direct,
         Some(other) => {
             return refused(format!(
-                "its namespace says {MARK}: {other}, which is neither commit nor direct nor refuse"
+                "its namespace has an invalid {MARK}: {other}; must be commit, direct or refuse"
             ));
         }
     };
     let what = &change.info.singular;
     match (writes, origin) {
         (Writes::Refuse, Some(origin)) => refused(format!(
-            "it comes from Git: edit {}:{} and commit, or take it out of there first",
+            "it is managed in Git; edit {}:{} and commit, or remove it from Git first",
             origin.file, origin.line
         )),
         (Writes::Refuse, None) if is_owned(change) && may_own(change) => Ok(WritePath::Log),
         (Writes::Refuse, None) => refused(format!(
-            "the cluster takes what it runs from Git: commit a manifest of this {what}, or mark \
-             the namespace with {MARK}: direct"
+            "the cluster is managed through Git; commit a manifest for this {what}, or mark the namespace with \
+             {MARK}: direct"
         )),
         (Writes::Direct, None) => Ok(WritePath::Log),
         (Writes::Commit, None) if is_beside(change) => Ok(WritePath::Log),
@@ -150,8 +149,8 @@ fn is_local_api(change: &Change<'_>) -> bool {
             || change.live.is_some_and(is_local) && !replaces_metrics)
 }
 
-/// Whether a write changes only what no file holds: objects that are made at run time, a status, a
-/// deletion, or the fields that programs keep in an object.
+/// Whether a write changes only what is never in Git: objects created at run time, a status, a
+/// deletion, or bookkeeping fields.
 fn is_of_life(change: &Change<'_>) -> bool {
     let Some(live) = change.live else { return change.info.runtime };
     let says = |object: &Object| kinds::as_manifest(object.value());
@@ -162,9 +161,9 @@ fn is_of_life(change: &Change<'_>) -> bool {
         || change.wanted.is_some_and(|wanted| says(wanted) == says(live))
 }
 
-/// Whether a write changes a claim or volume that no file holds, such as those that StatefulSets
-/// and provisioners create, or only the binding of a volume. A file with a binding would keep the
-/// next cluster from finding the data.
+/// Whether a write changes a PVC or volume that is not in Git, such as those that StatefulSets and
+/// provisioners create, or only the binding of a volume. A binding in Git would prevent a new
+/// cluster from finding the data.
 fn is_cluster_storage(view: &View, change: &Change<'_>) -> bool {
     let is_storage =
         change.key.is::<PersistentVolumeClaim>() || change.key.is::<PersistentVolume>();
@@ -173,8 +172,8 @@ fn is_cluster_storage(view: &View, change: &Change<'_>) -> bool {
         || change.wanted.is_some_and(|wanted| kinds::changes_only_binding(live, wanted))
 }
 
-/// Whether an object that no file holds exists only in the cluster: it is a pod, it has an owner,
-/// it serves a program, or a commit would leave it out. A deletion of such an object needs no
+/// Whether an object that is not in Git belongs only in the cluster: it is a pod, has an owner, is
+/// used internally by a client, or would be left out of a commit. Deleting such an object needs no
 /// commit either.
 fn is_beside(change: &Change<'_>) -> bool {
     let Some(object) = change.live.or(change.wanted) else { return false };
@@ -192,7 +191,7 @@ fn is_owned(change: &Change<'_>) -> bool {
 
 /// Whether Git only creates the object and leaves later changes to others: a commit would change
 /// only the object's file.
-fn is_made_once(view: &View, change: &Change<'_>) -> bool {
+fn is_create_only(view: &View, change: &Change<'_>) -> bool {
     let is_left = |live: &Object| kinds::order(live).apply != Apply::Always;
     view.origin(change.key).is_some() && change.live.is_some_and(is_left)
 }
@@ -212,14 +211,14 @@ fn is_started_by_hand(view: &View, change: &Change<'_>) -> bool {
     kinds::is_run_of(job, cron)
 }
 
-/// Whether a program scales the object. Autoscalers do so every few seconds, so such a write never
-/// becomes a commit.
+/// Whether an automated client scales the object. Autoscalers do so every few seconds, so such a
+/// write never becomes a commit.
 fn is_autoscaler(change: &Change<'_>) -> bool {
     change.subresource == "scale" && is_program(change.user)
 }
 
-/// Whether a write creates or changes an owned object that people may not write: programs may
-/// create it, and everybody may change an existing one.
+/// Whether a write creates or changes an owned object that people cannot write: automated clients
+/// can create it, and anyone can change an existing one.
 fn may_own(change: &Change<'_>) -> bool {
     change.live.is_some() || is_program(change.user)
 }
@@ -233,7 +232,7 @@ fn is_other_source(key: &Key) -> bool {
     key.is::<GitSource>() && key.name != MAIN_SOURCE
 }
 
-/// The reason why a unit of a source cannot be written: its folder and its source define it.
+/// Why a unit of a source cannot be written: its directory and its source define it.
 fn unit(view: &View, change: &Change<'_>) -> Option<String> {
     let source = |object: &'_ Object| object.view::<GitSource>().cloned();
     let live = change.live.and_then(source);
@@ -242,33 +241,32 @@ fn unit(view: &View, change: &Change<'_>) -> Option<String> {
             view.origin(&Key::of::<GitSource>("", parent)).map(|o| o.location().to_string());
         let location = location.map(|location| format!(" ({location})")).unwrap_or_default();
         return Some(format!(
-            "it is the unit of the source {parent} that the folder {} makes: change or remove that \
-             folder, or change the source {parent}{location}",
+            "it is a unit of source {parent}, generated from directory {}; change or remove that directory, or \
+             change source {parent}{location}",
             unit.spec.path
         ));
     }
     let wanted = change.wanted.and_then(source)?;
     wanted.parent().is_some().then(|| {
-        "units of a source are made of its folders alone: take its ownerReferences away".to_owned()
+        "units of a source can only be generated from its directories; remove the ownerReferences".to_owned()
     })
 }
 
-/// The reason why a write is refused for its seal: a seal from a client could open values that were
-/// sealed for other objects. A client that changes a sealed object gets the object without its
+/// Why a write is rejected because of its seal: a client-supplied seal could decrypt values that
+/// were sealed for other objects. A client that changes a sealed object gets the object without its
 /// seal.
 fn forged(change: &Change<'_>) -> Option<String> {
     let seal = |object: &Object| object.annotation(Seal::NAME).map(str::to_owned);
     let brought = change.wanted.and_then(seal)?;
     (change.live.and_then(seal) != Some(brought)).then(|| {
         format!(
-            "{} is written out of sealed files alone: seal the manifest with `mainstay seal` and \
-             commit it",
+            "{} can only be set from a sealed file; seal the manifest with `mainstay seal` and commit it",
             Seal::NAME
         )
     })
 }
 
-/// The namespace whose mark decides: the namespace of the object, or the object itself.
+/// The namespace whose write mode applies: the object's namespace, or the object itself.
 fn namespace_of<'a>(view: &'a View, change: &Change<'a>) -> Option<&'a Object> {
     if change.key.is::<Namespace>() {
         return change.live.or(change.wanted);

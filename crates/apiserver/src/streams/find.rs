@@ -1,4 +1,4 @@
-//! Finds the pod, the container and the node of a request; errors have Kubernetes' words.
+//! Finds the pod, container and node of a request; errors are worded as in Kubernetes.
 
 use k8s_openapi::api::{
     core::v1::{Pod, Service},

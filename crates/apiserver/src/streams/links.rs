@@ -25,7 +25,7 @@ const LINKS: [&str; 15] = [
 /// Elements whose content is not markup.
 const PLAIN: [&str; 4] = ["script", "style", "textarea", "title"];
 
-/// Most bytes of one tag; a longer tag is not changed.
+/// Maximum size of a tag in bytes; a longer tag is not changed.
 const TAG_BYTES_MAX: usize = 64 << 10;
 
 /// The addresses that links are rewritten with.

@@ -13,8 +13,8 @@ use model::NodeName;
 use super::{find, parameters, proxy, websocket};
 use crate::{Api, Failure, ResourceInfo};
 
-/// Most bytes of an agent's message when it has no log.
-const REFUSAL_BYTES_MAX: usize = 64 << 10;
+/// Maximum size in bytes of an agent's error message when it has no log.
+const ERROR_BODY_BYTES_MAX: usize = 64 << 10;
 
 /// A request for a part of a container's log; absent options leave nothing out.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,19 +25,19 @@ pub(crate) struct LogRequest {
     pub(crate) pod: String,
     /// The container, which belongs to the pod.
     pub(crate) container: String,
-    /// Whether the answer continues with new lines.
+    /// Whether to keep streaming new lines.
     pub(crate) follow: bool,
     /// Whether the log is that of the previous instance of the container.
     pub(crate) previous: bool,
-    /// Whether each line begins with its time.
+    /// Whether to prefix each line with a timestamp.
     pub(crate) timestamps: bool,
-    /// The number of lines from the end of the log at which the answer begins.
+    /// The number of lines to return from the end of the log.
     pub(crate) tail_lines: Option<i64>,
-    /// The greatest age of a line, in seconds.
+    /// The maximum age of a line, in seconds.
     pub(crate) since_seconds: Option<i64>,
     /// The earliest time of a line.
     pub(crate) since_time: Option<jiff::Timestamp>,
-    /// The number of bytes after which the answer ends.
+    /// The maximum number of bytes to return.
     pub(crate) limit_bytes: Option<i64>,
     /// `Stdout` or `Stderr`.
     pub(crate) stream: Option<String>,
@@ -73,7 +73,7 @@ impl LogRequest {
         Ok(request)
     }
 
-    /// Refuses mistakes in the options, in Kubernetes' words.
+    /// Rejects invalid options, worded as in Kubernetes.
     pub(super) fn check(&self, pod: &str) -> Result<(), Failure> {
         let wrong: Vec<FieldError> = [
             least("tailLines", self.tail_lines, 0),
@@ -186,7 +186,7 @@ pub(crate) async fn open(api: &Api, node: NodeName, request: &LogRequest) -> Res
     if status == StatusCode::OK {
         return Ok(answer.into_body());
     }
-    let text = to_bytes(answer.into_body(), REFUSAL_BYTES_MAX).await.unwrap_or(Bytes::new());
+    let text = to_bytes(answer.into_body(), ERROR_BODY_BYTES_MAX).await.unwrap_or(Bytes::new());
     let text = String::from_utf8_lossy(&text).into_owned();
     Err(match status {
         StatusCode::NOT_FOUND => Failure::not_found(text),

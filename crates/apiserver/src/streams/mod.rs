@@ -1,14 +1,14 @@
-//! Streams of pods through a server: logs, exec, attach, port-forward and proxies.
+//! Pod streams through a server: logs, exec, attach, port-forward and proxies.
 //!
-//! In: requests for subresources of pods, services and nodes. Out: the answers of the agent of the
-//! pod's node. This module finds the pod, the container and the node in the view. The protocols of
-//! exec, attach and port-forward end at the agent, so a server only passes on bytes. The proxies
+//! In: requests for subresources of pods, services and nodes. Out: the responses of the agent on
+//! the pod's node. This module finds the pod, container and node in the view. The exec, attach and
+//! port-forward protocols terminate at the agent, so the server only relays bytes. The proxies
 //! speak HTTP to a pod over a plain connection that the agent opens, because a server may not be
 //! able to reach the pod network.
 //!
-//! | path below `/api/v1/namespaces/{namespace}` | answer |
+//! | path below `/api/v1/namespaces/{namespace}` | response |
 //! |---|---|
-//! | `pods/{name}/log` | a container's log, over a WebSocket if the client asks for it |
+//! | `pods/{name}/log` | a container's log, over a WebSocket if the client requests one |
 //! | `pods/{name}/exec` `/attach` `/portforward` | upgraded to SPDY/3.1 or a WebSocket |
 //! | `pods/{[scheme:]name[:port]}/proxy/…` | HTTP to a port of the pod |
 //! | `services/{[scheme:]name[:port]}/proxy/…` | HTTP to one of the service's ready pods |
@@ -40,7 +40,7 @@ pub use proxy::connect_to_service;
 pub(super) use proxy::strip_hop_by_hop;
 pub(super) use relay::{IDLE_MAX, join};
 
-/// Whether requests for a resource are answered by a pod or a node.
+/// Whether requests for a resource are served by a pod or a node.
 pub(super) fn is_stream(resource: &ResourceInfo) -> bool {
     let of = (resource.resource.as_str(), resource.subresource.as_str());
     let ours = matches!(
@@ -52,7 +52,7 @@ pub(super) fn is_stream(resource: &ResourceInfo) -> bool {
     ours && scoped && (resource.group.as_str(), resource.version.as_str()) == ("", "v1")
 }
 
-/// Answers a request for such a resource; the user's rights were checked before.
+/// Handles an already authorized request for such a resource.
 pub(super) async fn serve(
     api: &Api,
     resource: &ResourceInfo,
@@ -72,7 +72,7 @@ pub(super) async fn serve(
     if of.1 != "log" {
         let user = request.extensions().get::<User>().cloned();
         let uri = request.uri().clone();
-        ask_webhooks(api, resource, user, &uri).await?;
+        call_webhooks(api, resource, user, &uri).await?;
     }
     match of {
         ("pods", "log") => log::of_pod(api, resource, request).await,
@@ -84,8 +84,8 @@ pub(super) async fn serve(
     }
 }
 
-/// Starts a command in a container for the server itself, as the user, whose rights were checked
-/// before. `options` is the query of an exec.
+/// Starts a command in a container for the server itself, on behalf of an already authorized user.
+/// `options` is the query of an exec.
 pub(super) async fn exec(
     api: &Api,
     resource: &ResourceInfo,
@@ -94,7 +94,7 @@ pub(super) async fn exec(
 ) -> Result<Upgraded, Failure> {
     catch_up(api, resource).await?;
     let uri = proxy::uri(&format!("/exec?{options}"))?;
-    ask_webhooks(api, resource, user, &uri).await?;
+    call_webhooks(api, resource, user, &uri).await?;
     upgrade::start(api, resource, &uri).await
 }
 
@@ -111,8 +111,8 @@ async fn catch_up(api: &Api, resource: &ResourceInfo) -> Result<(), Failure> {
     }
 }
 
-/// Asks the webhooks of admission whether a connection may be opened.
-async fn ask_webhooks(
+/// Calls the admission webhooks to check whether a connection can be opened.
+async fn call_webhooks(
     api: &Api,
     resource: &ResourceInfo,
     user: Option<User>,
@@ -135,7 +135,7 @@ async fn ask_webhooks(
         live: view.object(&key),
     };
     let options = connection_options(resource, uri)?;
-    admission::ask_without_change(api, &attempt, Some(&options), false).await.map(drop)
+    admission::call_without_object(api, &attempt, Some(&options), false).await.map(drop)
 }
 
 /// The options of a connection, in the form in which webhooks get them (`PodExecOptions`).
@@ -175,7 +175,7 @@ fn connection_options(resource: &ResourceInfo, uri: &Uri) -> Result<Value, Failu
 /// The parameters of a query, in their order.
 pub(super) fn parameters(uri: &Uri) -> Result<Vec<(String, String)>, Failure> {
     let Query(pairs) = Query::try_from_uri(uri)
-        .map_err(|e| Failure::bad_request(format!("the query cannot be read: {e}")))?;
+        .map_err(|e| Failure::bad_request(format!("invalid query: {e}")))?;
     Ok(pairs)
 }
 

@@ -23,10 +23,10 @@ use crate::{Api, Failure, ResourceInfo, gate::StreamGuards};
 /// The protocol by which an agent opens a plain connection.
 const DIAL: &str = "mainstay-dial";
 
-/// Most bytes of an agent's error text when it cannot connect.
-const REFUSAL_BYTES_MAX: usize = 64 << 10;
+/// Maximum size in bytes of an agent's error message when it cannot connect.
+const ERROR_BODY_BYTES_MAX: usize = 64 << 10;
 
-/// Headers for one connection only (RFC 9110, 7.6.1).
+/// Hop-by-hop headers (RFC 9110, 7.6.1).
 const HOP_BY_HOP: [HeaderName; 8] = [
     header::CONNECTION,
     header::PROXY_AUTHENTICATE,
@@ -63,7 +63,7 @@ pub(super) async fn to_service(
     exchange(api, destination, request).await
 }
 
-/// `nodes/{name}/proxy/…`: the agent itself answers.
+/// `nodes/{name}/proxy/…`: served by the agent itself.
 pub(super) async fn to_node(
     api: &Api,
     resource: &ResourceInfo,
@@ -105,10 +105,10 @@ fn rest(request: &Request) -> Result<String, Box<Response>> {
 
 /// Reads the path of a request to the agent or the pod.
 pub(super) fn uri(path: &str) -> Result<Uri, Failure> {
-    path.parse().map_err(|e| Failure::bad_request(format!("{path:?} is not a path: {e}")))
+    path.parse().map_err(|e| Failure::bad_request(format!("invalid path {path:?}: {e}")))
 }
 
-/// Sends the request over a connection to the pod, and returns the pod's answer.
+/// Sends the request over a connection to the pod, and returns the pod's response.
 async fn exchange(api: &Api, to: Destination, mut request: Request) -> Result<Response, Failure> {
     let path = match rest(&request) {
         Ok(path) => path,
@@ -149,7 +149,7 @@ async fn exchange(api: &Api, to: Destination, mut request: Request) -> Result<Re
     Ok(if is_page(answer.headers()) && !is_head { rewritten(answer, links) } else { answer })
 }
 
-/// The path and hosts for rewriting the links of an answer; `host` is the pod's name and port.
+/// The path and hosts for rewriting the links in a response; `host` is the pod's name and port.
 fn links(request: &Request, host: &str) -> Links {
     // `/api/v1/namespaces/{namespace}/pods/{name}/proxy`
     let base: Vec<&str> = request.uri().path().split('/').take(8).collect();
@@ -166,7 +166,7 @@ fn redirect(links: &Links, headers: &mut HeaderMap) {
     }
 }
 
-/// Whether an answer is an HTML page that is not compressed, so that its links can be rewritten.
+/// Whether a response is uncompressed HTML, so that its links can be rewritten.
 fn is_page(headers: &HeaderMap) -> bool {
     let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
     let media = text(header::CONTENT_TYPE).and_then(|media| media.split(';').next());
@@ -232,7 +232,7 @@ pub(super) async fn switched(node: &NodeName, mut answer: Response) -> Result<Up
         let upgraded = hyper::upgrade::on(&mut answer).await;
         return upgraded.map_err(|e| Failure::unavailable(format!("node {node}: {e}")));
     }
-    let body = to_bytes(answer.into_body(), REFUSAL_BYTES_MAX).await.unwrap_or_default();
+    let body = to_bytes(answer.into_body(), ERROR_BODY_BYTES_MAX).await.unwrap_or_default();
     Err(Failure::unavailable(String::from_utf8_lossy(&body)))
 }
 
@@ -262,13 +262,13 @@ fn outgoing(request: Request, path: &str, host: Option<&str>) -> Result<Request,
     Ok(forwarded)
 }
 
-/// The answer for the client, without the headers for one connection only.
+/// The response for the client, without hop-by-hop headers.
 fn incoming(mut answer: Response) -> Response {
     strip_hop_by_hop(answer.headers_mut());
     answer
 }
 
-/// Removes the headers that are for one connection only.
+/// Removes hop-by-hop headers.
 pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap) {
     for name in HOP_BY_HOP {
         headers.remove(name);

@@ -1,4 +1,4 @@
-//! Carries bytes both ways between a client and an agent.
+//! Relays bytes in both directions between a client and an agent.
 
 use std::{
     sync::{Mutex, PoisonError},

@@ -1,5 +1,5 @@
-//! Sends bytes one way over a WebSocket: a log for clients that cannot read an unfinished answer in
-//! another way.
+//! Sends bytes one way over a WebSocket: logs for clients that cannot otherwise read a streaming
+//! response.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ const TEXT: &str = "base64.binary.k8s.io";
 /// unread bytes would be lost.
 const LINGER: Duration = Duration::from_secs(5);
 
-/// Whether a request asks for a WebSocket.
+/// Whether a request is a WebSocket upgrade.
 pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
     let upgrade = headers.get(header::UPGRADE).and_then(|value| value.to_str().ok());
     upgrade.is_some_and(|name| name.eq_ignore_ascii_case("websocket"))
@@ -39,7 +39,7 @@ pub(super) async fn send(body: Body, request: Request) -> Result<Response, Failu
     let upgrade = upgrade.protocols([BINARY, TEXT]);
     let chosen = upgrade.selected_protocol().cloned();
     if chosen.is_none() && parts.headers.contains_key(header::SEC_WEBSOCKET_PROTOCOL) {
-        let text = format!("the protocols of a log are {BINARY} and {TEXT}");
+        let text = format!("supported subprotocols for logs are {BINARY} and {TEXT}");
         return Err(Failure::bad_request(text));
     }
     let as_text = chosen.is_some_and(|name| name == TEXT);

@@ -1,18 +1,18 @@
-//! `/mainstay/v1/terminal`: a program in a container, with a terminal, for the web page.
+//! `/mainstay/v1/terminal`: runs a process in a container with a terminal, for the web UI.
 //!
-//! In: a WebSocket in the protocol [`PROTOCOL`], of a user who may run commands in the pod: a
-//! request for this path is one for `pods/exec` ([`RequestInfo`]). Out: frames of the program's
-//! screen, as JSON. The server runs the emulator ([`screen`], which is pure), and the agent of the
-//! pod's node runs the program, as for `kubectl exec`.
+//! In: a WebSocket using [`PROTOCOL`], from a user allowed to exec in the pod: a request for this
+//! path is treated as `pods/exec` ([`RequestInfo`]). Out: frames of the terminal screen, as JSON.
+//! The server runs the emulator ([`screen`], which is pure), and the agent on the pod's node runs
+//! the process, as for `kubectl exec`.
 //!
 //! | message | meaning |
 //! |---|---|
 //! | to the server `{"input":"ls\r"}` | keys |
-//! | to the server `{"paste":"text"}` | a text from the clipboard |
+//! | to the server `{"paste":"text"}` | pasted text |
 //! | to the server `{"size":[80,24]}` | columns and rows |
-//! | to the page `{"rows":{"0":[["$ ",{"bold":true}],["ls"]]},"cursor":[4,0]}` | the rows that changed |
-//! | to the page `{"scrolled":[[["text"]]]}` | lines that left the top |
-//! | to the page `{"end":"exit code 0"}` | the last message |
+//! | to the browser `{"rows":{"0":[["$ ",{"bold":true}],["ls"]]},"cursor":[4,0]}` | the rows that changed |
+//! | to the browser `{"scrolled":[[["text"]]]}` | lines that scrolled off the top |
+//! | to the browser `{"end":"exit code 0"}` | the last message |
 
 mod screen;
 mod session;
@@ -32,11 +32,11 @@ use super::{Api, Failure, RequestInfo, User, authz, gate::StreamGuards, streams}
 /// The subprotocol of these messages.
 const PROTOCOL: &str = "terminal.mainstay.io";
 
-/// Most bytes of one message of a page: a text from the clipboard.
+/// Maximum size in bytes of a message from the browser, such as pasted text.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
-/// The program when the page names none: bash where the container has it, else its shell. The
-/// variable tells programs that they may use colours.
+/// The default command: bash if the container has it, otherwise its shell. The variable tells
+/// programs that they can use colors.
 const SHELL: &str = "command=/bin/sh&command=-c&command=export%20TERM%3Dxterm-256color%3B%20\
                      command%20-v%20bash%20%3E%2Fdev%2Fnull%20%26%26%20exec%20bash%3B%20\
                      exec%20%2Fbin%2Fsh";
@@ -61,7 +61,8 @@ async fn terminal(
     let upgrade = upgrade.map_err(|e| Failure::bad_request(e.to_string()))?;
     let upgrade = upgrade.protocols([PROTOCOL]).max_message_size(MESSAGE_BYTES_MAX);
     Ok(upgrade.on_upgrade(async move |socket| {
-        // A page cannot read why a request for a WebSocket failed, so it gets the reason here.
+        // A browser script cannot read why a WebSocket request failed, so the reason is sent over
+        // the socket.
         match streams::exec(&api, &resource, user, &options).await {
             Ok(program) => session::run(socket, program, size).await,
             Err(failure) => session::refuse(socket, &failure.message).await,
@@ -70,7 +71,7 @@ async fn terminal(
     }))
 }
 
-/// The size that a page asks for; that of the first terminals when it names none.
+/// The requested size; defaults to the classic terminal size.
 fn size(query: &[(String, String)]) -> Result<Size, Failure> {
     let number = |name: &str, usual: u16| match query.iter().find(|(key, _)| key == name) {
         Some((_, text)) => text

@@ -1,15 +1,15 @@
-//! The screen of a terminal, and what changed on it: pure.
+//! A terminal screen and its changes. Pure.
 //!
-//! In: what a program writes to its terminal. Out: rows of text with their styles, so that a page
-//! needs no emulator of its own, and the answers to what the program asks its terminal.
+//! In: a process's terminal output. Out: rows of styled text, so that the web UI needs no emulator
+//! of its own, and the replies to the process's terminal queries.
 
 use std::{collections::BTreeMap, num::NonZeroU16};
 
 use serde::{Serialize, Serializer};
 use vt100::{Callbacks, Cell, Color, Parser};
 
-/// Most lines that one frame brings of those that left the top: a program writes faster than
-/// anybody reads, and a line takes up to 32 bytes for each column.
+/// Maximum number of scrolled-off lines per frame: a process can write faster than anyone reads,
+/// and a line takes up to 32 bytes per column.
 const SCROLLED_MAX: usize = 500;
 
 /// One row: pieces of text, each in one style, without the blanks at the end of the row.
@@ -23,7 +23,7 @@ pub(super) enum Run {
     Styled(String, Style),
 }
 
-/// How a text looks, where that is not as usual.
+/// The non-default attributes of a text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Style {
     #[serde(rename = "fg", skip_serializing_if = "Option::is_none")]
@@ -40,7 +40,7 @@ pub(super) struct Style {
     inverse: bool,
 }
 
-/// A colour: a number of the terminal's palette, or `#rrggbb`.
+/// A color: a terminal palette index, or `#rrggbb`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Colour {
     Index(u8),
@@ -100,7 +100,7 @@ pub(super) struct Size {
 }
 
 impl Size {
-    /// Most columns and rows: more than fits on a wall, and at most 8 MiB of cells.
+    /// Maximum columns and rows: larger than any display, and at most 8 MiB of cells.
     const MAX: u16 = 512;
 
     /// A size within the bounds.
@@ -113,9 +113,9 @@ impl Size {
 /// The terminal of one program.
 pub(super) struct Screen {
     parser: Parser<Replies>,
-    /// The rows as the page has them.
+    /// The rows as last sent to the browser.
     shown: Vec<Row>,
-    /// The cursor as the page has it.
+    /// The cursor as last sent to the browser.
     cursor: Option<(u16, u16)>,
 }
 
@@ -126,7 +126,7 @@ impl Screen {
         Self { parser, shown: Vec::new(), cursor: None }
     }
 
-    /// Takes what the program writes; returns what the terminal answers.
+    /// Processes the program's output; returns the terminal's replies.
     pub(super) fn write(&mut self, output: &[u8]) -> Vec<u8> {
         self.parser.process(output);
         std::mem::take(&mut self.parser.callbacks_mut().0)
@@ -138,7 +138,7 @@ impl Screen {
         self.shown.clear();
     }
 
-    /// A key as the program wants to get it: editors ask for other codes of the arrows.
+    /// Encodes a key as the program expects it: editors request different codes for the arrow keys.
     pub(super) fn key(&self, text: &str) -> String {
         match text.strip_prefix("\x1b[") {
             Some(key @ ("A" | "B" | "C" | "D" | "F" | "H"))
@@ -150,17 +150,17 @@ impl Screen {
         }
     }
 
-    /// A text from the clipboard as the program wants to get it: a shell that asked for brackets
-    /// does not run the lines before the user confirms.
+    /// Encodes pasted text as the program expects it: a shell that enabled bracketed paste does not
+    /// run the lines until the user confirms.
     pub(super) fn paste(&self, text: &str) -> String {
         match self.parser.screen().bracketed_paste() {
-            // A text cannot close the bracket by itself.
+            // The pasted text must not be able to close the bracket.
             true => format!("\x1b[200~{}\x1b[201~", text.replace('\x1b', "")),
             false => text.to_owned(),
         }
     }
 
-    /// The lines that left the top since the last call.
+    /// The lines that scrolled off the top since the last call.
     pub(super) fn scrolled(&mut self) -> Vec<Row> {
         let screen = self.parser.screen_mut();
         let height = usize::from(screen.size().0.get());
@@ -217,8 +217,7 @@ fn row(screen: &vt100::Screen, at: usize) -> Row {
     runs.into_iter().filter(|(text, _)| !text.is_empty()).map(run).collect()
 }
 
-/// What a terminal answers to the questions of programs. Some shells wait for seconds when nothing
-/// comes.
+/// The terminal's replies to program queries. Some shells wait for seconds if there is no reply.
 #[derive(Default)]
 struct Replies(Vec<u8>);
 
@@ -233,13 +232,13 @@ impl Callbacks for Replies {
     ) {
         let parameter = parameters.first().and_then(|of| of.first()).copied().unwrap_or_default();
         let reply = match (first, parameter, code) {
-            // Is the terminal in order? Where is the cursor?
+            // Device status and cursor position reports.
             (None, 5, 'n') => "\x1b[0n".to_owned(),
             (None, 6, 'n') => {
                 let (row, column) = screen.cursor_position();
                 format!("\x1b[{};{}R", row + 1, column + 1)
             }
-            // Which terminal is it? A VT100 with all its options.
+            // Device attributes: a VT100 with all options.
             (None, 0, 'c') => "\x1b[?1;2c".to_owned(),
             (Some(b'>'), 0, 'c') => "\x1b[>0;0;0c".to_owned(),
             _ => return,

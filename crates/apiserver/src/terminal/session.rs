@@ -1,4 +1,4 @@
-//! Carries one terminal between a page and a program.
+//! Relays one terminal session between a browser and a process.
 
 use std::time::Duration;
 
@@ -26,14 +26,14 @@ use crate::streams::IDLE_MAX;
 /// Time between two frames: about 30 a second.
 const PAUSE: Duration = Duration::from_millis(33);
 
-/// Bytes of a program between two frames. A program that writes more waits, so that nobody keeps a
-/// server busy with `yes`.
+/// Maximum output bytes between two frames. A process that writes more is throttled, so that `yes`
+/// cannot keep a server busy.
 const FRAME_BYTES_MAX: usize = 128 << 10;
 
 /// Messages to the program that wait while it does not read.
 const INPUTS_MAX: usize = 64;
 
-/// Time for the page to close the connection after the last message.
+/// Time for the browser to close the connection after the last message.
 const LINGER: Duration = Duration::from_secs(5);
 
 /// The channels of Kubernetes' exec protocol.
@@ -41,7 +41,7 @@ const STDIN: u8 = 0;
 const STATUS: u8 = 3;
 const RESIZE: u8 = 4;
 
-/// A message of the page.
+/// A message from the browser.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum PageMessage {
@@ -52,32 +52,32 @@ enum PageMessage {
 
 /// What happens next in a session.
 enum Event {
-    /// The page sent a message.
+    /// The browser sent a message.
     Page(Message),
-    /// The program wrote, or ended.
+    /// The process wrote output or exited.
     Program(ProgramMessage),
     /// A frame is due.
     Frame,
-    /// The page has gone, or nobody used the terminal for hours.
+    /// The browser disconnected, or the terminal was idle for hours.
     Over,
-    /// The node no longer answers.
+    /// The node is no longer responding.
     Lost,
 }
 
-/// Tells a page why there is no terminal.
+/// Sends the browser the reason why the terminal cannot be opened.
 pub(super) async fn refuse(mut page: WebSocket, reason: &str) {
     if send(&mut page, &json!({ "end": reason })).await.is_ok() {
         close(&mut page).await;
     }
 }
 
-/// Carries a terminal until its program ends or its page goes away.
+/// Relays a terminal until its process exits or the browser disconnects.
 pub(super) async fn run(page: WebSocket, program: Upgraded, size: Size) {
     let program = TokioIo::new(program);
     let program = WebSocketStream::from_raw_socket(program, Role::Client, None).await;
     let (mut to_program, program) = program.split();
     let (input, mut inputs) = mpsc::channel(INPUTS_MAX);
-    // Beside the session, so that a program that does not read can still write.
+    // Runs concurrently with the session, so that a process that does not read can still write.
     let feeding = async {
         while let Some(message) = inputs.recv().await {
             if to_program.send(ProgramMessage::Binary(message)).await.is_err() {
@@ -116,7 +116,7 @@ struct Session {
 }
 
 impl Session {
-    /// Returns how the program ended; `None` when nobody is there any more.
+    /// Returns how the process exited; `None` if the user has left.
     async fn carry(&mut self) -> Option<String> {
         let mut idle_at = Instant::now() + IDLE_MAX;
         loop {
@@ -132,22 +132,22 @@ impl Session {
                     continue;
                 }
                 Event::Over => return None,
-                Event::Lost => return Some("the connection to the node ended".to_owned()),
+                Event::Lost => return Some("the connection to the node was closed".to_owned()),
             }
             idle_at = Instant::now() + IDLE_MAX;
         }
     }
 
     async fn next(&mut self, idle_at: Instant) -> Event {
-        // A key may need two messages: itself, and the answer to a question of the program.
+        // A key may need two messages: itself, and the reply to a terminal query.
         let takes_keys = self.input.capacity() > 1;
-        let has_room = self.written < FRAME_BYTES_MAX;
+        let has_disk_space = self.written < FRAME_BYTES_MAX;
         tokio::select! {
             message = self.page.recv(), if takes_keys => match message {
                 Some(Ok(message)) => Event::Page(message),
                 _ => Event::Over,
             },
-            message = self.program.next(), if has_room => match message {
+            message = self.program.next(), if has_disk_space => match message {
                 Some(Ok(message)) => Event::Program(message),
                 _ => Event::Lost,
             },
@@ -158,7 +158,7 @@ impl Session {
         }
     }
 
-    /// Takes a message of the page.
+    /// Handles a message from the browser.
     fn take(&mut self, message: &Message) {
         let Message::Text(text) = message else { return };
         match serde_json::from_str(text) {
@@ -184,7 +184,7 @@ impl Session {
         }
     }
 
-    /// Takes a message of the program; returns how the program ended.
+    /// Handles a message from the process; returns how it exited.
     fn show(&mut self, message: &[u8]) -> Option<String> {
         let (&channel, bytes) = message.split_first()?;
         if channel == STATUS {
@@ -226,7 +226,7 @@ async fn send(page: &mut WebSocket, message: &Value) -> Result<(), axum::Error> 
     page.send(Message::text(message.to_string())).await
 }
 
-/// Closes the WebSocket, and gives the page time to read the last message.
+/// Closes the WebSocket, and gives the browser time to read the last message.
 async fn close(page: &mut WebSocket) {
     let closing = async {
         if page.send(Message::Close(None)).await.is_ok() {
@@ -238,7 +238,7 @@ async fn close(page: &mut WebSocket) {
     }
 }
 
-/// How a program ended, from the status that Kubernetes' exec sends last.
+/// How a process exited, from the final status of Kubernetes' exec protocol.
 fn ending(status: &[u8]) -> String {
     let status: Value = serde_json::from_slice(status).unwrap_or_default();
     let causes = status["details"]["causes"].as_array().into_iter().flatten();
@@ -246,7 +246,7 @@ fn ending(status: &[u8]) -> String {
     match (status["status"].as_str(), codes.find_map(|cause| cause["message"].as_str())) {
         (Some("Success"), _) => "exit code 0".to_owned(),
         (_, Some(code)) => format!("exit code {code}"),
-        _ => status["message"].as_str().unwrap_or("the program ended").to_owned(),
+        _ => status["message"].as_str().unwrap_or("the process exited").to_owned(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! A terminal between a page and an agent, over real connections.
+//! A terminal between a browser and an agent, over real connections.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ use crate::{
     tests::{Fake, admin, exchange},
 };
 
-/// An agent whose programs write what they read, in capitals, and end at the end of a line.
+/// An agent whose processes echo their input in uppercase, and exit at the end of a line.
 fn agent() -> Router {
     let run = async |mut socket: WebSocket| {
         while let Some(Ok(ws::Message::Binary(message))) = socket.recv().await {
@@ -103,7 +103,7 @@ async fn web_terminal_reports_a_missing_pod_and_requires_authorization() {
     let path = "/mainstay/v1/terminal?namespace=shop&pod=web-1-0";
     let refused = exchange(routers(backend.clone()).tls, request(path, guest)).await;
     assert_eq!(refused.status(), StatusCode::FORBIDDEN);
-    // What must not happen: another spelling of the path, which is not judged as an exec.
+    // Another spelling of the path must not bypass exec authorization.
     let path = "/mainstay/v1/terminal/?namespace=shop&pod=web-1-0";
     let other = exchange(routers(backend.clone()).tls, request(path, admin())).await;
     assert_eq!(other.status(), StatusCode::NOT_FOUND);

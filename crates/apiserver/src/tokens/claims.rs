@@ -14,8 +14,8 @@ use state::View;
 use super::ISSUER;
 use crate::User;
 
-/// Seconds by which the clocks of two servers may differ, as in Kubernetes. A token is valid for
-/// this long before its begin and after its end.
+/// Allowed clock skew between servers in seconds, as in Kubernetes. A token is accepted this long
+/// before and after its validity period.
 pub(super) const LEEWAY_SECONDS: i64 = 60;
 
 /// The claims of a token, as Kubernetes writes them
@@ -87,8 +87,8 @@ impl Claims {
     }
 }
 
-/// The holder of a token whose claims the cluster signed; `None` when the token is not valid at
-/// this time, has none of `audiences`, or is bound to an object that is gone.
+/// The holder of a token signed by the cluster; `None` if the token is not currently valid, has
+/// none of `audiences`, or is bound to an object that no longer exists.
 pub(crate) fn holder(
     claims: &Claims,
     view: &View,
@@ -111,7 +111,7 @@ fn lives(claims: &Claims, view: &View, now: Timestamp) -> bool {
     let pod_lives = pod.as_ref().is_some_and(|of| is_there::<Pod>(view, namespace, of, now));
     let secret_lives =
         secret.as_ref().is_some_and(|of| is_there::<Secret>(view, namespace, of, now));
-    // The token of a pod ends with the pod, even when the node is gone before.
+    // A pod's token expires with the pod, even if the node is deleted first.
     let node_lives =
         pod.is_some() || node.as_ref().is_some_and(|of| is_there::<Node>(view, "", of, now));
     is_there::<ServiceAccount>(view, namespace, serviceaccount, now)
@@ -120,8 +120,8 @@ fn lives(claims: &Claims, view: &View, now: Timestamp) -> bool {
         && there(node_lives, node)
 }
 
-/// Whether the object with this UID exists; an object that is being deleted counts until the end of
-/// its grace period.
+/// Whether the object with this UID exists; a terminating object exists until the end of its grace
+/// period.
 fn is_there<T>(view: &View, namespace: &str, of: &ObjectId, now: Timestamp) -> bool
 where
     T: Resource + Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,

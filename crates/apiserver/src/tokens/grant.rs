@@ -28,7 +28,7 @@ const SECONDS_MAX: i64 = 1 << 32;
 /// read its token only once.
 const SECONDS_OF_UNAWARE: i64 = 3607;
 
-/// Seconds for which a token for such a pod is valid: a year. The token still ends with its pod.
+/// The token lifetime for such a pod, in seconds: one year. The token still expires with its pod.
 const SECONDS_FOR_UNAWARE: i64 = 365 * 86_400;
 
 /// One request for a token.
@@ -41,7 +41,7 @@ pub(crate) struct GrantRequest<'a> {
     pub(crate) spec: &'a TokenRequestSpec,
 }
 
-/// The answer to a granted request.
+/// The result of a granted request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Grant {
     /// The claims to sign.
@@ -181,8 +181,8 @@ fn spec_of(pod: &Object) -> Option<&PodSpec> {
     pod.view::<Pod>()?.spec.as_ref()
 }
 
-/// Refuses a node a token that none of its pods needs: a token that is not bound by UID to a pod on
-/// this node, or one for an audience that no volume of the pod names
+/// Denies a node a token that none of its pods needs: one that is not bound by UID to a pod on this
+/// node, or one for an audience that no volume of the pod specifies
 /// (kubernetes.io/docs/reference/access-authn-authz/admission-controllers, NodeRestriction).
 pub(crate) fn may_node(wanted: &GrantRequest<'_>, user: &User) -> Result<(), Failure> {
     let Some(node) = user.node() else { return Ok(()) };

@@ -3,7 +3,7 @@
 //! In: a View, the time, and claims or the request for a token. Out: [`Claims`] to be signed
 //! ([`grant()`]), the [`Holder`] of claims that the cluster signed ([`holder`]), and the documents
 //! with which other programs verify tokens ([`routes`]). Called by `authn`, by the reviews and by
-//! `resources::token`. The decisions are pure. Never here: signing and verifying
+//! `resources::token`. The decisions are pure. Not here: signing and verifying
 //! ([`sign_token`](super::TokenBackend::sign_token),
 //! [`open_token`](super::TokenBackend::open_token)), and storing: a token is valid while the
 //! objects that it is bound to exist.

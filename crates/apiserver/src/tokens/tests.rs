@@ -197,7 +197,7 @@ fn invalid_token_requests_are_rejected() {
     assert_eq!(nobody.message, "serviceaccounts \"nobody\" not found");
 }
 
-/// A node gets tokens for its own pods only, so that a broken node cannot misuse others.
+/// A node only gets tokens for its own pods, so that a compromised node cannot misuse others.
 #[test]
 fn node_gets_tokens_only_for_its_own_pods() {
     let cluster = demo();
@@ -322,7 +322,7 @@ async fn send(
     backend: &Arc<Fake>,
     method: &str,
     path: &str,
-    who: Who<'_>,
+    who: RbacUser<'_>,
     body: Value,
 ) -> (StatusCode, Value) {
     let mut request = Request::builder()
@@ -332,8 +332,8 @@ async fn send(
         .body(Body::from(if body.is_null() { String::new() } else { body.to_string() }))
         .unwrap();
     match who {
-        Who::Admin => drop(request.extensions_mut().insert(admin())),
-        Who::Token(token) => {
+        RbacUser::Admin => drop(request.extensions_mut().insert(admin())),
+        RbacUser::Token(token) => {
             let value = format!("Bearer {token}").parse().unwrap();
             request.headers_mut().insert(header::AUTHORIZATION, value);
         }
@@ -345,13 +345,13 @@ async fn send(
 }
 
 #[derive(Clone, Copy)]
-enum Who<'a> {
+enum RbacUser<'a> {
     Admin,
     Token(&'a str),
 }
 
 async fn token(backend: &Arc<Fake>, spec: Value) -> String {
-    let (code, made) = send(backend, "POST", BOT, Who::Admin, json!({ "spec": spec })).await;
+    let (code, made) = send(backend, "POST", BOT, RbacUser::Admin, json!({ "spec": spec })).await;
     assert_eq!(code, StatusCode::CREATED, "{made}");
     made["status"]["token"].as_str().unwrap().to_owned()
 }
@@ -383,7 +383,7 @@ async fn service_account_authenticates_with_a_requested_token() {
     let backend = Fake::direct(&cluster);
     let request = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
         "metadata": { "name": "bot" }, "spec": { "expirationSeconds": 600 } });
-    let (code, mut made) = send(&backend, "POST", BOT, Who::Admin, request).await;
+    let (code, mut made) = send(&backend, "POST", BOT, RbacUser::Admin, request).await;
     assert_eq!(code, StatusCode::CREATED);
     let token = made["status"]["token"].take();
     let token = token.as_str().unwrap();
@@ -398,19 +398,19 @@ async fn service_account_authenticates_with_a_requested_token() {
     assert_eq!(made, expected);
 
     let pods = "/api/v1/namespaces/demo/pods";
-    let (code, list) = send(&backend, "GET", pods, Who::Token(token), Value::Null).await;
+    let (code, list) = send(&backend, "GET", pods, RbacUser::Token(token), Value::Null).await;
     assert_eq!((code, list["items"].as_array().unwrap().len()), (StatusCode::OK, 3));
     let secrets = "/api/v1/namespaces/demo/secrets";
-    let (code, refused) = send(&backend, "GET", secrets, Who::Token(token), Value::Null).await;
+    let (code, refused) = send(&backend, "GET", secrets, RbacUser::Token(token), Value::Null).await;
     assert_eq!(code, StatusCode::FORBIDDEN);
     let why = r#"secrets is forbidden: User "system:serviceaccount:demo:bot" cannot list resource "secrets" in API group "" in the namespace "demo""#;
     assert_eq!(refused["message"], why);
-    let (code, _) = send(&backend, "POST", BOT, Who::Token(token), json!({})).await;
+    let (code, _) = send(&backend, "POST", BOT, RbacUser::Token(token), json!({})).await;
     assert_eq!(code, StatusCode::FORBIDDEN, "a token gave itself another");
 
     let whoami = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
     let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview" });
-    let (code, me) = send(&backend, "POST", whoami, Who::Token(token), review).await;
+    let (code, me) = send(&backend, "POST", whoami, RbacUser::Token(token), review).await;
     assert_eq!(code, StatusCode::CREATED, "{me}");
     let me = &me["status"]["userInfo"];
     assert_eq!(me["username"], "system:serviceaccount:demo:bot");
@@ -422,7 +422,7 @@ async fn service_account_authenticates_with_a_requested_token() {
 
     let (key, uid) = (key("ServiceAccount", "bot"), String::new());
     backend.apply(vec![Command::Write(vec![Op::Delete { key, uid, grace_seconds: None }])]);
-    let (code, _) = send(&backend, "GET", pods, Who::Token(token), Value::Null).await;
+    let (code, _) = send(&backend, "GET", pods, RbacUser::Token(token), Value::Null).await;
     assert_eq!(code, StatusCode::UNAUTHORIZED, "the account is gone");
 }
 
@@ -438,7 +438,7 @@ async fn token_for_another_cluster_or_audience_is_unauthorized() {
         "a.b.c".to_owned(),
         "x".repeat(1 << 20),
     ] {
-        let (code, answer) = send(&backend, "GET", pods, Who::Token(&bad), Value::Null).await;
+        let (code, answer) = send(&backend, "GET", pods, RbacUser::Token(&bad), Value::Null).await;
         assert_eq!((code, &answer["message"]), (StatusCode::UNAUTHORIZED, &json!("Unauthorized")));
     }
 }
@@ -453,7 +453,7 @@ async fn token_review_returns_user_and_audiences() {
     let review = async |audiences: Value| {
         let body = json!({ "spec": { "token": token, "audiences": audiences } });
         let path = "/apis/authentication.k8s.io/v1/tokenreviews";
-        send(&backend, "POST", path, Who::Admin, body).await.1["status"].take()
+        send(&backend, "POST", path, RbacUser::Admin, body).await.1["status"].take()
     };
     let status = review(json!(["other", "vault"])).await;
     assert_eq!((&status["authenticated"], &status["audiences"]), (&json!(true), &json!(["vault"])));
@@ -472,13 +472,13 @@ async fn token_review_returns_user_and_audiences() {
 async fn oidc_discovery_serves_the_jwks() {
     let backend = Fake::direct(&demo());
     let path = "/.well-known/openid-configuration";
-    let (code, document) = send(&backend, "GET", path, Who::Admin, Value::Null).await;
+    let (code, document) = send(&backend, "GET", path, RbacUser::Admin, Value::Null).await;
     assert_eq!(code, StatusCode::OK);
     assert_eq!(document["issuer"], ISSUER);
     let at = document["jwks_uri"].as_str().unwrap().strip_prefix(ISSUER).unwrap();
-    let (_, keys) = send(&backend, "GET", at, Who::Admin, Value::Null).await;
+    let (_, keys) = send(&backend, "GET", at, RbacUser::Admin, Value::Null).await;
     assert_eq!(keys, json!({ "keys": [backend.token_key.public()] }));
     let token = token(&backend, json!({})).await;
-    let (code, _) = send(&backend, "GET", at, Who::Token(&token), Value::Null).await;
+    let (code, _) = send(&backend, "GET", at, RbacUser::Token(&token), Value::Null).await;
     assert_eq!(code, StatusCode::FORBIDDEN, "the role that lets accounts in is not bound here");
 }

@@ -9,7 +9,7 @@ use ArgumentType::{List, Text};
 
 pub(super) const FUNCTIONS: &[Function] = &[member("format", &[Text, List], Text, format)];
 
-/// Most digits after the decimal point.
+/// Maximum number of digits after the decimal point.
 const PRECISION_MAX: usize = 100;
 
 fn format<'a>(args: &[Value<'a>], meter: &mut Meter) -> Result<Value<'a>, Failure> {

@@ -22,7 +22,7 @@ pub(super) enum ArgumentType {
     List,
     Map,
     Optional,
-    /// A list of texts.
+    /// A list of strings.
     Texts,
     /// The same type as that of the first argument.
     Same,
@@ -157,7 +157,7 @@ impl ArgumentType {
     }
 }
 
-/// The text argument at an index; the function's entry in the table has ensured its type.
+/// The string argument at an index; the function's table entry guarantees its type.
 pub(super) fn text<'b>(args: &'b [Value<'_>], index: usize) -> Result<&'b str, Failure> {
     match args.get(index) {
         Some(Value::Text(text)) => Ok(text),

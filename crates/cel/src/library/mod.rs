@@ -1,6 +1,6 @@
-//! The functions that rules may call: those of CEL, of its extensions for texts and lists, and of
-//! Kubernetes (kubernetes.io/docs/reference/using-api/cel). The check of a rule and its evaluation
-//! use the same table, so that no function can be missing during an evaluation.
+//! The functions that rules may call: those of CEL, of its string and list extensions, and of
+//! Kubernetes (kubernetes.io/docs/reference/using-api/cel). Type checking and evaluation use the
+//! same table, so no function can be missing during evaluation.
 
 mod amounts;
 mod convert;

@@ -1,4 +1,4 @@
-//! Addresses, their ranges, and URLs (kubernetes.io/docs/reference/using-api/cel).
+//! IP addresses, CIDRs and URLs (kubernetes.io/docs/reference/using-api/cel).
 
 use std::{net::IpAddr, rc::Rc};
 
@@ -80,7 +80,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 
 type Outcome<'a> = Result<Value<'a>, Failure>;
 
-/// Parses an address. An address with a zone, and an IPv4 address in IPv6's form, is refused.
+/// Parses an IP address. Addresses with a zone and IPv4-mapped IPv6 addresses are rejected.
 fn address(text: &str) -> Option<IpAddr> {
     let address: IpAddr = text.parse().ok()?;
     match address {
@@ -103,7 +103,7 @@ fn is_link_local(address: IpAddr) -> bool {
     }
 }
 
-/// The address range in an argument, which may be a text.
+/// The CIDR in an argument, which may be a string.
 fn cidr(args: &[Value<'_>], index: usize) -> Result<(IpAddr, u8), Failure> {
     match args.get(index) {
         Some(Value::Cidr(base, length)) => Ok((*base, *length)),
@@ -136,7 +136,7 @@ fn masked(address: IpAddr, length: u8) -> IpAddr {
     }
 }
 
-fn holds((base, length): (IpAddr, u8), address: IpAddr) -> bool {
+fn holds(base: IpAddr, length: u8, address: IpAddr) -> bool {
     base.is_ipv4() == address.is_ipv4() && masked(base, length) == masked(address, length)
 }
 
@@ -147,12 +147,13 @@ fn contains_ip<'a>(args: &[Value<'a>], _: &mut Meter) -> Outcome<'a> {
         _ => None,
     };
     let wanted = wanted.ok_or_else(|| Failure::other("IP Address parse error"))?;
-    Ok(Value::Bool(holds(cidr(args, 0)?, wanted)))
+    let (base, length) = cidr(args, 0)?;
+    Ok(Value::Bool(holds(base, length, wanted)))
 }
 
 fn contains_range<'a>(args: &[Value<'a>], _: &mut Meter) -> Outcome<'a> {
-    let (own, (base, length)) = (cidr(args, 0)?, cidr(args, 1)?);
-    Ok(Value::Bool(own.1 <= length && holds(own, base)))
+    let ((own_base, own_length), (base, length)) = (cidr(args, 0)?, cidr(args, 1)?);
+    Ok(Value::Bool(own_length <= length && holds(own_base, own_length, base)))
 }
 
 fn url<'b>(args: &'b [Value<'_>]) -> Result<&'b Url, Failure> {

@@ -1,4 +1,4 @@
-//! Functions on texts. Positions in a text count characters, not bytes.
+//! String functions. Positions count characters, not bytes.
 
 use ArgumentType::{Any, Bool, Bytes, Int, List, Map, Text, Texts};
 use regex::RegexBuilder;
@@ -90,9 +90,9 @@ fn made<'a>(args: &[Value<'a>], meter: &mut Meter, make: fn(&str) -> String) -> 
 /// Limits for the size of a compiled pattern. The smallest sufficient limit is used, and determines
 /// the cost of a match in the worst case.
 const PATTERN_BYTES: [usize; 3] = [1 << 14, 1 << 17, 1 << 20];
-/// Greatest depth of nested groups in a pattern.
+/// Maximum nesting depth of groups in a pattern.
 const PATTERN_DEPTH: u32 = 50;
-/// Longest pattern, which limits the cost of compiling it.
+/// Maximum length of a pattern, which bounds the cost of compiling it.
 const PATTERN_LENGTH: usize = 4096;
 
 /// Compiles a regular expression.

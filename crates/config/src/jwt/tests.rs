@@ -57,24 +57,24 @@ fn cel_expressions_map_claims_to_username_groups_and_extra() {
     assert!(why.contains("is not true"), "{why}");
 }
 
-/// What must not happen: somebody logs in with a token for another program, or an old one.
+/// An expired token, or one issued for another application, must not authenticate.
 #[test]
 fn jwt_with_invalid_issuer_audience_lifetime_or_claims_is_rejected() {
     let now = NOW.0 / 1000;
     for (change, expected) in [
-        (json!({ "iss": "https://evil.test" }), "not made by"),
-        (json!({ "iss": null }), "not made by"),
+        (json!({ "iss": "https://evil.test" }), "not issued by"),
+        (json!({ "iss": null }), "not issued by"),
         (json!({ "aud": "other" }), "`audiences`"),
         (json!({ "aud": null }), "`audiences`"),
         (json!({ "exp": now }), "expired"),
-        (json!({ "exp": null }), "no end"),
-        (json!({ "exp": "tomorrow" }), "no end"),
-        (json!({ "nbf": now + 301 }), "begins in 301 s"),
-        (json!({ "sub": null }), "no name"),
-        (json!({ "sub": "" }), "no name"),
-        (json!({ "sub": ["a", "b"] }), "no name"),
-        (json!({ "sub": 7 }), "neither a text"),
-        (json!({ "groups": [7] }), "neither a text"),
+        (json!({ "exp": null }), "no expiration time"),
+        (json!({ "exp": "tomorrow" }), "no expiration time"),
+        (json!({ "nbf": now + 301 }), "not valid for another 301 s"),
+        (json!({ "sub": null }), "does not map to a user name"),
+        (json!({ "sub": "" }), "does not map to a user name"),
+        (json!({ "sub": ["a", "b"] }), "does not map to a user name"),
+        (json!({ "sub": 7 }), "expected a string or a list"),
+        (json!({ "groups": [7] }), "expected a string or a list"),
     ] {
         let why = user(json!({}), change.clone()).unwrap_err();
         assert!(why.contains(expected), "{change}: {why}");
@@ -82,14 +82,14 @@ fn jwt_with_invalid_issuer_audience_lifetime_or_claims_is_rejected() {
     assert!(user(json!({}), json!({ "nbf": now + 299 })).is_ok());
 }
 
-/// What must not happen: an identity provider makes somebody an administrator or a node.
+/// An identity provider must not be able to authenticate anyone as an administrator or a node.
 #[test]
 fn jwt_cannot_claim_system_usernames_or_groups() {
     let bare = json!({ "claimMappings": {
         "username": { "prefix": "" }, "groups": { "prefix": "" }
     }});
     let why = user(bare.clone(), json!({ "sub": "system:admin" })).unwrap_err();
-    assert!(why.contains("only the cluster gives"), "{why}");
+    assert!(why.contains("reserved for the cluster"), "{why}");
     let ann = user(bare, json!({ "groups": ["system:masters", "dev"] })).unwrap();
     assert_eq!(ann.groups, ["dev"]);
 }
@@ -102,7 +102,7 @@ fn claim_and_user_validation_rules_are_enforced() {
     });
     assert!(user(rules.clone(), json!({})).is_ok());
     let why = user(rules.clone(), json!({ "tenant": "red" })).unwrap_err();
-    assert_eq!(why, "its claim \"tenant\" is not \"blue\"");
+    assert_eq!(why, "claim \"tenant\" does not have the required value \"blue\"");
     assert_eq!(user(rules, json!({ "sub": "bob" })).unwrap_err(), "not Bob");
     let email = json!({ "claimMappings": { "username": { "claim": "email" } } });
     assert!(user(email.clone(), json!({ "email_verified": true })).is_ok());
@@ -118,28 +118,40 @@ fn config_errors_name_the_field_and_suggest_a_fix() {
     for (change, expected) in [
         (
             json!({ "issuer": { "url": "http://login.test" } }),
-            "issuer.url: \"http://login.test\" is not",
+            "issuer.url: \"http://login.test\" must be a URL",
         ),
         (json!({ "issuer": { "url": "https://a@b" } }), "issuer.url:"),
         (json!({ "issuer": { "url": "https://b/?x" } }), "issuer.url:"),
         (json!({ "issuer": { "discoveryURL": "ftp://b" } }), "issuer.discoveryURL:"),
-        (json!({ "issuer": { "audiences": [] } }), "issuer.audiences: name the client id"),
+        (
+            json!({ "issuer": { "audiences": [] } }),
+            "issuer.audiences: specify this cluster's client ID",
+        ),
         (json!({ "issuer": { "audienceMatchPolicy": "All" } }), "`MatchAny`"),
         (
             json!({ "claimMappings": { "username": { "prefix": null } } }),
             "claimMappings.username.prefix:",
         ),
-        (json!({ "claimMappings": { "username": null } }), "claimMappings.username: give `claim`"),
+        (
+            json!({ "claimMappings": { "username": null } }),
+            "claimMappings.username: specify either `claim`",
+        ),
         (
             json!({ "claimMappings": { "groups": { "expression": "x" } } }),
-            "claimMappings.groups: give",
+            "claimMappings.groups: specify either",
         ),
-        (json!({ "claimValidationRules": [{}] }), "claimValidationRules[0]: give `claim`"),
+        (
+            json!({ "claimValidationRules": [{}] }),
+            "claimValidationRules[0]: specify either `claim`",
+        ),
         (
             json!({ "claimValidationRules": [{ "expression": "claims." }] }),
             "claimValidationRules[0].expression: ERROR",
         ),
-        (json!({ "claimValidationRules": [{ "expression": "'a'" }] }), "it gives string, not bool"),
+        (
+            json!({ "claimValidationRules": [{ "expression": "'a'" }] }),
+            "evaluates to string, expected bool",
+        ),
         (
             json!({ "userValidationRules": [{ "expression": "user.nme == 'a'" }] }),
             "userValidationRules[0].expression:",

@@ -1,4 +1,4 @@
-//! Turns agents' messages into commands, and lists the servers that answer.
+//! Converts agent messages into commands, and lists the reachable servers.
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
@@ -15,27 +15,29 @@ use super::static_pod;
 /// The source of the events that agents report.
 const SOURCE: &str = "mainstay-agent";
 
-/// The longest silence of a server until pods are no longer sent to it. Kubernetes drops a silent
-/// server after 15 seconds, too.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// How long a server may be unresponsive before pod traffic is no longer sent to it. Kubernetes
+/// also drops an unresponsive server after 15 seconds.
+const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The addresses of the servers that answer, for pods. `answered` has the time since each server's
-/// last answer; a server without an answer has been silent since `own` became the leader.
+/// The addresses of the reachable servers, for pods. `answered` has the time since each server's
+/// last response; a server that never responded has been unreachable since `own` became the leader.
 pub fn answering(
     servers: impl Iterator<Item = (u64, SocketAddr)>,
     own: u64,
     answered: &BTreeMap<u64, Duration>,
     leading: Duration,
 ) -> Vec<SocketAddr> {
-    let is_heard = |id: u64| id == own || *answered.get(&id).unwrap_or(&leading) <= SILENCE_MAX;
-    let reachable = servers.filter(|(id, address)| is_heard(*id) && !address.ip().is_loopback());
+    let has_matching_hooks =
+        |id: u64| id == own || *answered.get(&id).unwrap_or(&leading) <= INACTIVITY_TIMEOUT;
+    let reachable =
+        servers.filter(|(id, address)| has_matching_hooks(*id) && !address.ip().is_loopback());
     let mut found: Vec<SocketAddr> = reachable.map(|(_, address)| address).collect();
     found.sort();
     found
 }
 
-/// The command for a message of a node's agent; `None` for messages that are not written to the log
-/// (heartbeats, generations, survivors).
+/// The command for a message from a node's agent; `None` for messages that are not written to the
+/// Raft log (heartbeats, generations, survivors).
 pub fn command(view: &View, node: &NodeName, message: ToServer) -> Option<Command> {
     let live = view.object(&Key::of::<Node>("", node.as_str()));
     let status = |reported: NodeStatus| {
@@ -69,8 +71,8 @@ pub fn command(view: &View, node: &NodeName, message: ToServer) -> Option<Comman
     }
 }
 
-/// The command that sets labels and the status of a node. Unlike [`Command::ObserveNode`], it is
-/// refused when the node was deleted meanwhile.
+/// The command that sets the labels and status of a node. Unlike [`Command::ObserveNode`], it is
+/// rejected if the node was deleted in the meantime.
 fn update_node(live: &Object, labels: Labels, status: Value) -> Option<Command> {
     let mut value = live.value();
     let has = |(name, label): (&String, &String)| value["metadata"]["labels"][name] == *label;
@@ -90,8 +92,8 @@ fn update_node(live: &Object, labels: Labels, status: Value) -> Option<Command> 
     Some(Command::Write(vec![Op::Put { object, expect, part }]))
 }
 
-/// The status that an agent reports, with the extended resources that users and device programs
-/// have written to the live status, as with a kubelet. Pods may use all of them.
+/// The status that an agent reports, plus the extended resources that users and device plugins have
+/// written to the live status, as with a kubelet. All of them are allocatable.
 fn with_extended_resources(mut reported: NodeStatus, live: Option<&NodeStatus>) -> NodeStatus {
     let capacity = live.and_then(|status| status.capacity.as_ref());
     let extended = capacity.into_iter().flatten().filter(|(name, _)| is_extended(name));
@@ -120,10 +122,10 @@ fn event(seen: ObservedEvent) -> Op {
     })
 }
 
-/// Whether an agent must say hello again before its reports count: its Node object was deleted (a
-/// server on the machine may have created another one), or the Ready condition says that the node
-/// was silent for too long. The server then ends the session; the agent connects again, and its
-/// hello creates the node with labels, status and pod range.
+/// Whether an agent must send a new hello before its reports are accepted: its Node object was
+/// deleted (a server on the same host may have created another one), or the Ready condition shows
+/// that the node was unreachable for too long. The server then closes the session; the agent
+/// reconnects, and its hello creates the node with labels, status and pod CIDR.
 pub fn must_greet(view: &View, node: &NodeName, message: &ToServer) -> bool {
     // Only heartbeats and Node reports are checked: the next heartbeat is soon enough.
     if !matches!(message, ToServer::Heartbeat(_) | ToServer::Node(_)) {
@@ -139,8 +141,8 @@ pub fn must_greet(view: &View, node: &NodeName, message: &ToServer) -> bool {
 mod tests {
     use super::*;
 
-    /// Pods must not be sent to a server that is gone. A server must not be left out because the
-    /// leader has not called it yet.
+    /// Pod traffic must not go to a server that is down. A server must not be omitted just because
+    /// the leader has not contacted it yet.
     #[test]
     fn advertised_api_servers_exclude_unreachable_ones() {
         let address = |id: u64| -> SocketAddr { format!("10.0.0.{id}:6443").parse().unwrap() };

@@ -1,12 +1,12 @@
-//! The assignment of one agent: the pods of its node, the objects that they use, and the objects of
-//! the whole cluster that its network needs.
+//! The assignment of one agent: the pods of its node, the objects that they use, and the
+//! cluster-wide objects that its network needs.
 //!
 //! The assignment also limits which objects an agent can read: an agent gets a Secret or ConfigMap
 //! only when a pod on its node uses it. A node that serves Ingresses and Gateways also gets the
-//! Secrets that they name (docs/adr/0040-ingress.md).
+//! Secrets that they reference (docs/adr/0040-ingress.md).
 //!
-//! An agent learns of the deletion of a pod only when no proxy sends requests to the pod any more
-//! ([`SentState::update`]), so that a rolling update loses no request.
+//! An agent is notified of a pod's deletion only after all proxies have stopped sending requests to
+//! the pod ([`SentState::update`]), so that a rolling update drops no requests.
 
 mod objects;
 
@@ -32,14 +32,14 @@ pub use controller_core::references::used_by;
 pub use self::objects::objects_for;
 use crate::network::external_ips;
 
-/// Most bytes of objects in one frame; a larger set is sent in parts. This is a quarter of the
-/// limit of a frame.
+/// Maximum bytes of objects in one frame; a larger set is sent in parts. This is a quarter of the
+/// frame size limit.
 const PART_BYTES_MAX: usize = 4 << 20;
 
-/// Most seconds that a deleted pod keeps running while a proxy has not confirmed that it no longer
-/// sends requests to the pod. A proxy is programmed in well under a second, even on a busy machine.
-/// A proxy that has not confirmed by then is broken, and a broken node must not keep the pods of
-/// all other nodes from ending.
+/// Maximum seconds that a deleted pod keeps running while a proxy has not confirmed that it stopped
+/// sending requests to the pod. A proxy is programmed in well under a second, even on a busy node.
+/// A proxy that has not confirmed by then is broken, and a broken node must not block pod
+/// termination on all other nodes.
 pub const CONFIRM_SECONDS_MAX: i64 = 5;
 
 /// The state of an agent's assignment, as sent over one session.
@@ -166,7 +166,7 @@ impl SentState {
             let until = deleted_at(object)?.plus_seconds(CONFIRM_SECONDS_MAX);
             let before = self.held.get(object.key()).and_then(|hold| hold.after);
             let after = before.or_else(|| taken_out_at(view, object));
-            // A deletion from the future was made before the clock was set back.
+            // A deletion time in the future was recorded before the clock was set back.
             let is_future = until > now.plus_seconds(2 * CONFIRM_SECONDS_MAX);
             let over = now >= until || is_future || after.is_some_and(|after| programmed >= after);
             (!over).then(|| (object.key().clone(), Hold { after, until }))
@@ -200,7 +200,7 @@ impl SentState {
     }
 }
 
-/// The parts of a pod that change while it lives and that the policies of other pods depend on.
+/// The mutable parts of a pod that the NetworkPolicies of other pods depend on.
 fn as_peer(pod: &Object) -> (Option<&Labels>, Option<BTreeSet<IpAddr>>) {
     (pod.meta().labels.as_ref(), pod.view().map(addresses))
 }

@@ -1,9 +1,9 @@
-//! Definitions of custom kinds: their deletion, and the reuse of their names
+//! CustomResourceDefinitions: their deletion, and the reuse of their names
 //! (kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions).
 //!
 //! The names of a definition are accepted when it is stored ([`kinds::accept_names`]), so that its
-//! kind is served at once. This controller deletes the objects of a definition that is being
-//! deleted, and gives a name that has become free to a definition that lacked it.
+//! kind is served immediately. This controller deletes the objects of a definition that is being
+//! deleted, and gives a freed name to a definition that was waiting for it.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +14,8 @@ use model::{GroupKind, Key, Object, Timestamp};
 use serde_json::{Value, json};
 use state::{Change, Command, Expect, Op, Part, View};
 
-/// Most objects of a kind that one step deletes; the next step deletes further ones. This limits
-/// the size of one log entry.
+/// Maximum objects of a kind that one step deletes; the next step continues. This limits the size
+/// of one log entry.
 const BATCH_MAX: usize = 500;
 
 /// Deletes definitions with their objects, and reuses names that have become free.
@@ -108,7 +108,7 @@ fn in_progress(object: &Object, now: Timestamp) -> Option<Op> {
     put(object, Part::Status, |stored| *stored = value)
 }
 
-/// Stores a definition again when it would now get names that it lacks.
+/// Stores a definition again when its missing names would now be accepted.
 fn retry_names(view: &View, object: &Object, now: Timestamp) -> Option<Op> {
     let others = view.list::<CustomResourceDefinition>(None).map(|(_, other)| other);
     let (before, mut after) = (object.value(), object.value());

@@ -25,7 +25,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 
 fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let Some(object) = view.object(key) else { return ReconcileResult::default() };
-    let Some(last) = last_said(object) else { return ReconcileResult::default() };
+    let Some(last) = last_recorded(object) else { return ReconcileResult::default() };
     let over = last.plus_seconds(inputs.timing.event_ttl_seconds);
     if over > inputs.now {
         return ReconcileResult { wake_at: Some(over), ..ReconcileResult::default() };
@@ -35,7 +35,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     batch.into_result(None)
 }
 
-fn last_said(object: &Object) -> Option<Timestamp> {
+fn last_recorded(object: &Object) -> Option<Timestamp> {
     let event = object.view::<Event>()?;
     let last = event.last_timestamp.as_ref().map(Timestamp::from);
     let time = event.event_time.as_ref().map(Timestamp::from);

@@ -1,7 +1,7 @@
-//! Evicts pods that do not tolerate a node's `NoExecute` taints, and removes pods whose end no
-//! agent will report: their node was deleted, or it has been silent for so long that its agent has
-//! stopped them by itself ([`roster`]). The latter holds only for pods of StatefulSets, because
-//! their successors wait for the removal.
+//! Evicts pods that do not tolerate a node's `NoExecute` taints, and removes pods whose termination
+//! no agent will report: their node was deleted, or it has been unreachable for so long that its
+//! agent has stopped them automatically ([`roster`]). The latter applies only to StatefulSet pods,
+//! because their successors wait for the removal.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use super::{
     node::{is_execute, is_unknown, node_taints},
     roster,
 };
-use crate::storage::volume::is_folder;
+use crate::storage::volume::is_directory_volume;
 
 const NAME: &str = "taint-eviction-controller";
 
@@ -56,13 +56,14 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     for object in view.pods_on(&NodeName::new(&key.name)) {
         let Some(pod) = object.view::<Pod>() else { continue };
         let Some(node) = node else {
-            // No agent can report the end of this pod.
+            // No agent can report the termination of this pod.
             batch.delete_after(object, Some(0));
             continue;
         };
         if object.is_terminating() {
-            if has_folder(view, object, pod) {
-                // The pod can run only on this node, so its agent does not stop it while silent.
+            if has_local_volume(view, object, pod) {
+                // The pod can run only on this node, so its agent does not stop it while
+                // disconnected.
                 continue;
             }
             let Some(mut at) = fenced_from(object, node, key, inputs) else { continue };
@@ -73,7 +74,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
                 });
             }
             if at <= inputs.now {
-                let message = format!("Its node {} is silent and has stopped it", key.name);
+                let message = format!("Node {} is unreachable and has stopped the pod", key.name);
                 batch.event(object, NAME, "Fenced", message);
                 batch.delete_after(object, Some(0));
             } else {
@@ -95,20 +96,21 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     batch.into_result(wake_at)
 }
 
-/// Whether a pod has a volume that is a folder of its node.
-fn has_folder(view: &View, object: &Object, pod: &Pod) -> bool {
+/// Whether a pod has a volume that is a directory on its node.
+fn has_local_volume(view: &View, object: &Object, pod: &Pod) -> bool {
     let spec = pod.spec.iter();
     spec.flat_map(|spec| claims(object.key(), spec)).any(|claim| {
         let claim = view.get::<PersistentVolumeClaim>(&claim.key.namespace, &claim.key.name);
         let name = claim.and_then(|claim| claim.spec.as_ref()?.volume_name.as_deref());
-        name.and_then(|name| view.get::<PersistentVolume>("", name)).is_some_and(is_folder)
+        name.and_then(|name| view.get::<PersistentVolume>("", name))
+            .is_some_and(is_directory_volume)
     })
 }
 
-/// The time by which a silent node has stopped a terminating pod, unless witnesses have renewed its
-/// lease; `None` when only the node can say that the pod has ended.
+/// The time by which an unreachable node has stopped a terminating pod, unless witnesses have
+/// renewed its lease; `None` when only the node can confirm that the pod has terminated.
 fn fenced_from(object: &Object, node: &Node, key: &Key, inputs: &Inputs<'_>) -> Option<Timestamp> {
-    let heard = inputs.last_heard.get(&NodeName::new(&key.name)).copied().unwrap_or(inputs.now);
+    let heard = inputs.last_contacts.get(&NodeName::new(&key.name)).copied().unwrap_or(inputs.now);
     let is_fenced = pods::is_single(object) && is_unknown(node);
     is_fenced.then(|| heard.plus_seconds(pods::FENCED_SECONDS))
 }
@@ -120,7 +122,7 @@ fn outvoted_at(view: &View, key: &Key, inputs: &Inputs<'_>) -> Option<Timestamp>
     Some(previous.max(roster::outvoted_at(view, node, inputs)?))
 }
 
-/// Records once, as a condition and an event, why a pod of a silent node is not replaced.
+/// Records once, as a condition and an event, why a pod on an unreachable node is not replaced.
 fn explain_wait(object: &Object, pod: &Pod, node: &Key, now: Timestamp, batch: &mut Batch) {
     const CONDITION: &str = "Fenced";
     const REASON: &str = "NoMajority";
@@ -128,8 +130,8 @@ fn explain_wait(object: &Object, pod: &Pod, node: &Key, now: Timestamp, batch: &
         return;
     }
     let message = format!(
-        "Its node {name} is silent and may still run it: the servers hear too few other nodes to \
-         rule that out. If the machine is off, run `kubectl delete node {name}`",
+        "Node {name} is unreachable and may still be running the pod: too few other nodes are connected to the \
+         servers to rule that out. If the node is powered off, run `kubectl delete node {name}`",
         name = node.name
     );
     let mut status = pod.status.clone().unwrap_or_default();

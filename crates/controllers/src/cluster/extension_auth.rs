@@ -1,5 +1,5 @@
-//! The ConfigMap from which extension API servers learn whom to trust, and the Role that reads it
-//! (kubernetes.io/docs/tasks/extend-kubernetes/configure-aggregation-layer).
+//! The ConfigMap that tells extension API servers which clients to trust, and the Role that can
+//! read it (kubernetes.io/docs/tasks/extend-kubernetes/configure-aggregation-layer).
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub struct ClientTrust<'a> {
     pub front_proxy_user: &'a str,
 }
 
-/// The commands that create both objects or revert changes to them; none when they are right.
+/// The commands that create both objects or revert changes to them; none when they are up to date.
 pub fn commands(view: &View, trust: ClientTrust<'_>) -> Vec<Command> {
     let mut batch = Batch::default();
     if view.object(&Key::of::<Namespace>("", NAMESPACE)).is_some() {

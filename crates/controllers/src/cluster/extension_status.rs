@@ -1,7 +1,7 @@
-//! The condition `Available` of APIServices with a Service, with Kubernetes' reasons.
+//! The `Available` condition of APIServices with a Service, with Kubernetes' reasons.
 //!
-//! `server::leader_tasks::aggregation` asks an extension server for its discovery document when
-//! State shows no [`obstacle`], and proposes the [`commands`] for the result.
+//! `server::leader_tasks::aggregation` requests an extension server's discovery document when State
+//! shows no [`obstacle`], and proposes the [`commands`] for the result.
 
 use controller_core::batch::Batch;
 use k8s_openapi::{
@@ -25,7 +25,7 @@ pub struct Outage {
 }
 
 impl Outage {
-    /// A server that did not answer with a discovery document.
+    /// The outage of a server that did not return a discovery document.
     pub fn of_discovery(server: &ExtensionServer, cause: &str) -> Self {
         let url = format!("https://{}:{}{}", server.host(), server.port, server.path());
         let message = format!("failing or missing response from {url}: {cause}");
@@ -33,13 +33,14 @@ impl Outage {
     }
 }
 
-/// What keeps a server from being available, as far as State shows it.
+/// The reason why a server is unavailable, as far as State shows it.
 pub fn obstacle(view: &View, server: &ExtensionServer) -> Option<Outage> {
     let outage = |reason, message| Some(Outage { reason, message });
     if server.is_shadowed(view.kinds()) {
         let ExtensionServer { group, version, .. } = server;
-        let text =
-            format!("a CustomResourceDefinition serves {group}/{version}: remove one of both");
+        let text = format!(
+            "{group}/{version} is also served by a CustomResourceDefinition; remove it or this APIService"
+        );
         return outage("DefinitionConflict", text);
     }
     let name = format!("service/{} in {:?}", server.service, server.namespace);
@@ -75,8 +76,8 @@ fn is_ready(slice: &EndpointSlice, port: &str) -> bool {
         && endpoints.any(|found| found.conditions.as_ref().and_then(|c| c.ready) != Some(false))
 }
 
-/// The commands that record the result of a check; none when the condition says it already, or when
-/// the APIService names another server by now. Conditions of other writers stay.
+/// The commands that record the result of a check; none when the condition already reports it, or
+/// when the APIService now refers to another server. Conditions from other writers are kept.
 pub fn commands(
     view: &View,
     server: &ExtensionServer,

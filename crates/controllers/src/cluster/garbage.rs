@@ -1,12 +1,12 @@
-//! Deletes objects whose owners are gone
+//! Deletes objects whose owners no longer exist
 //! (kubernetes.io/docs/concepts/architecture/garbage-collection).
 //!
-//! In background deletion, the owner is deleted at once, and its dependents follow. An owner with
-//! the finalizer `foregroundDeletion` is deleted after its dependents. An owner with the finalizer
-//! `orphan` first removes itself from their owner references. An object with several owners stays
-//! until the last of them is gone, and drops its references to the others. An owner is searched in
-//! the namespace of the object, or cluster-wide when its kind has no namespaces, so a reference
-//! into another namespace finds no owner.
+//! In background deletion, the owner is deleted immediately, and its dependents follow. An owner
+//! with the finalizer `foregroundDeletion` is deleted after its dependents. An owner with the
+//! finalizer `orphan` first removes itself from their owner references. An object with several
+//! owners stays until the last of them is deleted, and drops its references to the others. An owner
+//! is looked up in the object's namespace, or cluster-wide when its kind is cluster-scoped, so a
+//! cross-namespace reference finds no owner.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use state::{Change, Command, Expect, Op, Part, View};
 
 const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
-/// Most dependents that one step changes; the next step changes further ones.
+/// Maximum dependents that one step changes; the next step continues.
 const BATCH_MAX: usize = 100;
 
 /// Handles objects that have owners, and owners that wait for their dependents.
@@ -113,9 +113,9 @@ fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     ReconcileResult { commands, ..ReconcileResult::default() }
 }
 
-/// Deletes an object whose owners are all gone. An object with a remaining owner drops its
-/// references to the others. An object whose owner waits for its dependents is handled by the plan
-/// of that owner.
+/// Deletes an object whose owners were all deleted. An object with a remaining owner drops its
+/// references to the others. An object whose owner waits for its dependents is handled when that
+/// owner is reconciled.
 fn collect(view: &View, object: &Object) -> Vec<Op> {
     if object.is_terminating() || references(object).next().is_none() {
         return Vec::new();
@@ -174,8 +174,8 @@ fn finish_foreground(view: &View, owner: &Object) -> Vec<Op> {
 }
 
 /// Handles a dependent whose owner is deleted after it. The dependent stays if it has another
-/// owner; else it is deleted, after its own dependents. Dependents that already wait for theirs do
-/// not count, because two objects that own each other would wait for ever.
+/// owner; otherwise it is deleted, after its own dependents. Dependents that already wait for their
+/// own are ignored, because two objects that own each other would wait forever.
 fn leave(view: &View, owner: &Object, object: &Object) -> Vec<Op> {
     let mut others = references(object).filter(|r| r.uid != owner.uid());
     if others.any(|r| matches!(find(view, object, r), Owner::There | Owner::Unknown)) {

@@ -1,9 +1,9 @@
-//! The Lease of each node, as clients of Kubernetes expect it.
+//! The Lease of each node, which Kubernetes clients expect.
 //!
-//! Heartbeats are not written to the log (docs/adr/0011-leases-out-of-the-log.md), so a Lease is
-//! not renewed with each of them. It is written when its content changes, and from time to time
-//! while its node is alive, so that `renewTime` plus `leaseDurationSeconds` is always in the future
-//! for such a node.
+//! Heartbeats are not written to the Raft log (docs/adr/0011-leases-out-of-the-log.md), so a Lease
+//! is not renewed on each heartbeat. It is written when its content changes, and periodically while
+//! its node is alive, so that `renewTime` plus `leaseDurationSeconds` is always in the future for
+//! such a node.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,8 @@ use super::node;
 const NAMESPACE: &str = "kube-node-lease";
 
 /// Seconds for which a renewed Lease is valid. It is renewed after half of this time, so that a
-/// node needs two small log entries an hour; when a node falls silent, its Lease ends at once.
+/// node needs two small log entries an hour; when a node becomes unreachable, its Lease expires
+/// immediately.
 const LEASE_SECONDS: i64 = 3600;
 
 /// Maintains the Lease of every node.
@@ -54,27 +55,32 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     if object.is_terminating() || namespace.is_none_or(Object::is_terminating) {
         return ReconcileResult::default();
     }
-    let last_heard =
-        inputs.last_heard.get(&NodeName::new(&key.name)).copied().unwrap_or(inputs.now);
+    let last_contacts =
+        inputs.last_contacts.get(&NodeName::new(&key.name)).copied().unwrap_or(inputs.now);
     let silence = node::is_unknown(node).then_some(inputs.timing.node_silence_seconds);
     let live = view.object(&Key::of::<Lease>(NAMESPACE, &key.name));
     let live = live.and_then(|o| Some((o, o.view::<Lease>()?)));
-    let kept = live.and_then(|(_, lease)| standing(lease, &key.name, silence, inputs.now));
+    let kept = live.and_then(|(_, lease)| valid_renew_time(lease, &key.name, silence, inputs.now));
     let mut batch = Batch::default();
     let renewed = kept.unwrap_or_else(|| {
-        let lease = lease(object, last_heard, silence.unwrap_or(LEASE_SECONDS));
+        let lease = lease(object, last_contacts, silence.unwrap_or(LEASE_SECONDS));
         match live {
             Some((stored, _)) => batch.update(stored, &lease),
             None => batch.create(&lease),
         }
-        last_heard
+        last_contacts
     });
     let next = renewed.plus_seconds(LEASE_SECONDS / 2).max(inputs.now.plus_seconds(1));
     batch.into_result(silence.is_none().then_some(next))
 }
 
 /// The time of a Lease's last renewal, if its content is still correct.
-fn standing(lease: &Lease, node: &str, silence: Option<i64>, now: Timestamp) -> Option<Timestamp> {
+fn valid_renew_time(
+    lease: &Lease,
+    node: &str,
+    silence: Option<i64>,
+    now: Timestamp,
+) -> Option<Timestamp> {
     let spec = lease.spec.as_ref()?;
     let renewed = Timestamp::from(spec.renew_time.as_ref()?);
     let fresh = silence.is_some() || now < renewed.plus_seconds(LEASE_SECONDS / 2);

@@ -1,9 +1,9 @@
-//! The parts of mainstay as pods of `kube-system`.
+//! Represents mainstay's components as pods in `kube-system`.
 //!
-//! Tutorials, dashboards and users look in this namespace for the programs of Kubernetes itself.
-//! Each part has the name and labels of the program that does its work in Kubernetes, and its own
-//! lines as its log. Like the mirror pods of a kubelet, these pods only show what runs: they are
-//! never scheduled, sent to an agent, or counted (docs/adr/0048-the-cluster-shows-itself.md).
+//! Tutorials, dashboards and users look for the Kubernetes components in this namespace. Each
+//! component has the name and labels of its Kubernetes counterpart, and its own log lines as its
+//! log. Like a kubelet's mirror pods, these pods are for display only: they are never scheduled,
+//! sent to an agent, or counted (docs/adr/0048-the-cluster-shows-itself.md).
 
 use std::collections::BTreeSet;
 
@@ -24,13 +24,13 @@ use state::{Command, Expect, Op, Part as ObjectPart, View, has_agent};
 
 use super::server_node::server_of;
 
-/// The priority that Kubernetes gives to pods without which a node does not work.
+/// The priority that Kubernetes gives to node-critical pods.
 const PRIORITY: (&str, i32) = ("system-node-critical", 2_000_001_000);
 
-/// The path under which a process serves the logs of its parts.
+/// The path under which a process serves the logs of its components.
 pub const LOGS_PATH: &str = "/partLogs/";
 
-/// The process that does the work of a part.
+/// The process that runs a component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Process {
     /// `mainstay server`
@@ -39,12 +39,12 @@ pub enum Process {
     Agent,
 }
 
-/// The part of mainstay that does the work of one program of Kubernetes.
+/// The mainstay component that corresponds to one Kubernetes component.
 #[derive(Debug)]
 pub struct Part {
-    /// The name of the program in Kubernetes, and of the pod's container.
+    /// The name of the Kubernetes component, and of the pod's container.
     pub name: &'static str,
-    /// The process that runs the part and writes its log.
+    /// The process that runs the component and writes its log.
     pub process: Process,
     labels: [(&'static str, &'static str); 2],
 }
@@ -58,7 +58,7 @@ const fn of_agent(name: &'static str, app: &'static str) -> Part {
     Part { name, process: Process::Agent, labels: [("k8s-app", app), ("tier", "node")] }
 }
 
-/// All parts.
+/// All components.
 pub const PARTS: [Part; 6] = [
     of_server("etcd"),
     of_server("kube-apiserver"),
@@ -68,14 +68,14 @@ pub const PARTS: [Part; 6] = [
     of_agent("coredns", "kube-dns"),
 ];
 
-/// The part that a mirror pod shows.
+/// The component that a mirror pod represents.
 pub fn part_of(pod: &Object) -> Option<&'static Part> {
     let name = pod.annotation(MIRROR).filter(|_| is_part_pod(pod))?;
     PARTS.iter().find(|part| part.name == name)
 }
 
-/// The commands that create, correct and delete pods so that each part of each node has one. A pod
-/// is ready when its part answers; `answering` are the ids of the servers that answer.
+/// The commands that create, update and delete pods so that each component on each node has one. A
+/// pod is ready when its component responds; `answering` are the ids of the reachable servers.
 pub fn mirror(view: &View, answering: &BTreeSet<u64>, now: Timestamp) -> Vec<Command> {
     let namespace = view.object(&Key::of::<Namespace>("", MIRRORS_NAMESPACE));
     if namespace.is_none_or(Object::is_terminating) {
@@ -109,7 +109,7 @@ fn name(part: &Part, node: &Object) -> String {
     format!("{}-{}", part.name, node.key().name)
 }
 
-/// The image that the pods of a node show: the program, and the version that the node reports.
+/// The image shown for the pods of a node: the binary, and the version that the node reports.
 fn image(node: &Node) -> String {
     let info = node.status.iter().flat_map(|status| &status.node_info).next();
     let version = info.and_then(|info| info.kubelet_version.split_once("mainstay."));

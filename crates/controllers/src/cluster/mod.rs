@@ -1,7 +1,7 @@
-//! The cluster itself: nodes, namespaces, rights and quotas.
+//! The cluster itself: nodes, namespaces, RBAC and quotas.
 //!
-//! Controllers for the objects that belong to no application, the scheduler, the assignments of
-//! agents, the rules for machines that join, and the moves of pods to less used nodes.
+//! Controllers for objects that belong to no application, the scheduler, agent assignments, the
+//! rules for joining hosts, and pod rebalancing onto less loaded nodes.
 
 pub mod agent_reports;
 pub mod assign;

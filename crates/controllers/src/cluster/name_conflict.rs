@@ -1,6 +1,6 @@
-//! Machines with the same name or address. A node has the name of its machine unless `--node` gives
-//! another, and many machines are called `debian`. The second machine of a name must not take over
-//! the pods, the address and the Secrets of the first.
+//! Detects hosts with the same name or address. A node is named after its host unless `--node`
+//! overrides it, and many hosts are called `debian`. A second host with the same name must not take
+//! over the pods, address and Secrets of the first.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,52 +8,51 @@ use k8s_openapi::api::core::v1::{Node, NodeStatus};
 use model::{Key, NodeName, Timestamp, session::Hello};
 use state::{Command, NewEvent, Op, View};
 
-/// Seconds within which three sessions of alternating machines show that two machines use one name.
-/// An agent that moves to another machine changes the machine only once.
+/// Seconds within which three sessions from alternating hosts show that two hosts use one name. An
+/// agent that is moved to another host switches only once.
 const TURNS_SECONDS_MAX: i64 = 600;
 
-/// Seconds between two events about the same name: the machines alternate several times a second.
+/// Seconds between two events about the same name: the hosts alternate several times a second.
 const EVENT_INTERVAL_SECONDS: i64 = 60;
 
-/// The reason why a machine may not join as this node: another machine has the name, as far as the
-/// cluster knows. `machine` is the machine id, empty when unknown; `has_session` says whether an
-/// agent of that name has a session with the leader.
+/// The reason why a host is not allowed to join as this node: as far as the cluster knows, another
+/// host has the name. `machine` is the machine id, empty when unknown; `has_session` is whether an
+/// agent with that name has a session with the leader.
 ///
-/// A node that was heard recently may come back, so another machine does not get its name. The same
-/// machine may join again, with its old folder, when its agent has no session.
+/// A recently seen node may come back, so another host does not get its name. The same host is
+/// allowed to rejoin, with its old data directory, when its agent has no session.
 pub fn taken(view: &View, node: &NodeName, machine: &str, has_session: bool) -> Option<String> {
     // An agent may take the name of a node that has only a server, on that machine or another.
     let node_object = view.get::<Node>("", node.as_str()).filter(|node| state::has_agent(node));
     let status = node_object?.status.as_ref();
     let info = status.and_then(|status| status.node_info.as_ref());
     let is_another = !machine.is_empty() && info.is_some_and(|info| info.machine_id != machine);
-    (has_session || is_another && was_heard(status)).then(|| {
+    (has_session || is_another && is_node_reachable(status)).then(|| {
         format!(
-            "{node} is a node of this cluster, and its machine was heard of just now: give this \
-             one a name of its own with --node, or the place of that one with --replace when it \
-             is gone or was installed anew"
+            "node name {node} is already in use by a recently active host; choose another name with --node, or \
+             use --replace if that host was removed or reinstalled"
         )
     })
 }
 
-/// Whether a node counts as heard: its Ready condition is not Unknown.
-fn was_heard(status: Option<&NodeStatus>) -> bool {
+/// Whether a node is considered reachable: its Ready condition is not Unknown.
+fn is_node_reachable(status: Option<&NodeStatus>) -> bool {
     let conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.into_iter().any(|c| c.type_ == "Ready" && c.status != "Unknown")
 }
 
-/// The machines that recently joined under the name of each node.
+/// The hosts that recently joined under each node name.
 #[derive(Clone, Debug, Default)]
 pub struct Namesakes(BTreeMap<NodeName, Turns>);
 
 #[derive(Clone, Debug, Default)]
 struct Turns {
-    /// The last three machines, without repetitions in a row, each with the time of its hello.
+    /// The last three hosts, without consecutive duplicates, each with the time of its hello.
     last: VecDeque<(Machine, Timestamp)>,
     last_warning: Option<Timestamp>,
 }
 
-/// The ids and the address by which a machine differs from all others, even from its clone.
+/// The ids and the address that distinguish a host from all others, even from its clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Machine {
     id: String,
@@ -75,9 +74,9 @@ impl Machine {
 }
 
 impl Namesakes {
-    /// Notes the machine that sent a hello. Returns a warning, at most once a minute, when two
-    /// machines use the name of one node alternately.
-    pub fn hear(&mut self, hello: &Hello, now: Timestamp) -> Option<String> {
+    /// Records the host that sent a hello. Returns a warning, at most once a minute, when two hosts
+    /// alternately use one node name.
+    pub fn record_message(&mut self, hello: &Hello, now: Timestamp) -> Option<String> {
         let turns = self.0.entry(hello.node.clone()).or_default();
         let machine = Machine::of(&hello.status);
         if turns.last.back().is_some_and(|(before, _)| *before == machine) {
@@ -98,16 +97,16 @@ impl Namesakes {
         }
         turns.last_warning = Some(now);
         Some(format!(
-            "Two machines say that they are {}, by turns: at {} and at {}. Each ends what the other \
-             begins. Stop the agent of one, remove its folder, and let it join under another name",
+            "Two hosts are alternately connecting as node {}, from {} and {}, and each undoes the other's work. \
+             Stop the agent on one of them, remove its data directory, and rejoin it under another name",
             hello.node, other.address, again.address
         ))
     }
 }
 
-/// A warning when another node that is heard has the address of this one: packets for the pods of
-/// one of them then reach the other. Virtual machines often have one such address each, behind the
-/// address translation of their host.
+/// A warning when another reachable node has the same address as this one: packets for the pods of
+/// one node then reach the other. Virtual machines behind their host's NAT often have such an
+/// address.
 pub fn same_address(view: &View, hello: &Hello) -> Option<String> {
     let address = Machine::of(&hello.status).address;
     let is_unique = address.parse().is_ok_and(|ip: std::net::IpAddr| !ip.is_loopback());
@@ -115,18 +114,19 @@ pub fn same_address(view: &View, hello: &Hello) -> Option<String> {
         view.agent_nodes().filter(|(object, _)| object.key().name != hello.node.as_str());
     let other = nodes.find(|(_, node)| {
         let status = node.status.as_ref();
-        was_heard(status) && status.is_some_and(|status| Machine::of(status).address == address)
+        is_node_reachable(status)
+            && status.is_some_and(|status| Machine::of(status).address == address)
     });
     let (other, _) = other.filter(|_| is_unique)?;
     Some(format!(
-        "{} and {} both say that their address is {address}: set `address` in agent.yaml of each to \
-         one that the other reaches",
+        "nodes {} and {} both report the address {address}; set `address` in each node's agent.yaml to one that \
+         the other node can reach",
         hello.node,
         other.key().name
     ))
 }
 
-/// The event that shows a warning about a name or an address at the node.
+/// The Node event for a name or address warning.
 pub fn event(view: &View, node: &NodeName, reason: &str, message: String) -> Command {
     let regarding = Key::of::<Node>("", node.as_str());
     let uid = view.object(&regarding).map(|node| node.uid().to_owned()).unwrap_or_default();
@@ -207,7 +207,7 @@ mod tests {
             same_address(&view(ready), &hello)
         };
         let both = warning("True", "n2", "10.0.2.15").unwrap();
-        assert!(both.starts_with("n2 and n1 both say that their address is 10.0.2.15"), "{both}");
+        assert!(both.starts_with("nodes n2 and n1 both report the address 10.0.2.15"), "{both}");
         assert_eq!(warning("True", "n2", "10.0.2.16"), None);
         assert_eq!(warning("True", "n1", "10.0.2.15"), None, "it is the same node");
         assert_eq!(warning("Unknown", "n2", "10.0.2.15"), None, "that one is gone");
@@ -216,18 +216,18 @@ mod tests {
     #[test]
     fn duplicate_node_name_warning_is_rate_limited() {
         let mut all = Namesakes::default();
-        let mut hear = |machine: &str, seconds| {
+        let mut record_message = |machine: &str, seconds| {
             let address = format!("10.0.0.{}", machine.len());
-            all.hear(&hello(machine, &address), NOW.plus_seconds(seconds))
+            all.record_message(&hello(machine, &address), NOW.plus_seconds(seconds))
         };
-        assert_eq!(hear("a", 0), None);
-        assert_eq!(hear("a", 1), None, "it starts again");
-        assert_eq!(hear("bb", 2), None, "it may have been replaced");
-        let warning = hear("a", 3).unwrap();
-        assert!(warning.contains("at 10.0.0.2 and at 10.0.0.1"), "{warning}");
-        assert_eq!(hear("bb", 4), None, "it was told");
-        assert!(hear("a", 70).is_some());
-        assert_eq!(hear("bb", 5000), None, "hours lie between");
-        assert_eq!(hear("bb", 5001), None);
+        assert_eq!(record_message("a", 0), None);
+        assert_eq!(record_message("a", 1), None, "it starts again");
+        assert_eq!(record_message("bb", 2), None, "it may have been replaced");
+        let warning = record_message("a", 3).unwrap();
+        assert!(warning.contains("from 10.0.0.2 and 10.0.0.1"), "{warning}");
+        assert_eq!(record_message("bb", 4), None, "it was told");
+        assert!(record_message("a", 70).is_some());
+        assert_eq!(record_message("bb", 5000), None, "hours lie between");
+        assert_eq!(record_message("bb", 5001), None);
     }
 }

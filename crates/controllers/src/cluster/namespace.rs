@@ -14,14 +14,14 @@ use state::{Change, View};
 
 /// Namespaces that exist in every cluster.
 const BUILT_IN: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
-/// Most objects of a namespace that one step deletes; the next step deletes further ones. This
-/// limits the size of one log entry.
+/// Maximum objects of a namespace that one step deletes; the next step continues. This limits the
+/// size of one log entry.
 const BATCH_MAX: usize = 500;
 /// The ConfigMap with which pods verify the cluster's API, and its only key.
 const ROOT_CA: (&str, &str) = ("kube-root-ca.crt", "ca.crt");
 /// The annotation that explains the ConfigMap.
 const DESCRIPTION: (&str, &str) =
-    ("kubernetes.io/description", "The certificates by which pods know the cluster's API.");
+    ("kubernetes.io/description", "Contains the CA bundle that pods use to verify the API server.");
 /// The finalizer that a namespace keeps while objects are in it.
 const CONTENT: &str = "kubernetes";
 
@@ -122,8 +122,7 @@ fn keep_root_ca(view: &View, namespace: &str, root_ca: &str, batch: &mut Batch) 
 }
 
 /// Deletes the objects of a namespace, pods first so that no pod outlives an object that it depends
-/// on, and then removes the finalizer. The namespace's conditions name the objects that stay for a
-/// while.
+/// on, and then removes the finalizer. The namespace's conditions list the objects that remain.
 fn empty(view: &View, namespace: &Object, now: Timestamp, batch: &mut Batch) {
     let Some(typed) = namespace.view::<Namespace>() else { return };
     let finalizers = typed.spec.as_ref().and_then(|s| s.finalizers.as_ref());
@@ -159,7 +158,7 @@ fn empty(view: &View, namespace: &Object, now: Timestamp, batch: &mut Batch) {
 struct Remains {
     /// The number of objects, by `pods.` or `deployments.apps`.
     objects: BTreeMap<String, usize>,
-    /// The number of objects that each finalizer keeps.
+    /// The number of objects that each finalizer blocks.
     finalizers: BTreeMap<String, usize>,
 }
 

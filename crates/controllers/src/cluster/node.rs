@@ -1,8 +1,8 @@
-//! Marks nodes that are silent or not ready, and sets their taints.
+//! Marks nodes that are unreachable or not ready, and sets their taints.
 //!
-//! The leader knows from its sessions which nodes are silent (`Inputs::last_heard`). State does not
-//! know it, because leases are not written to the log. The resulting conditions and taints are
-//! written once, and `controllers::cluster::eviction` evicts pods by the taints.
+//! The leader knows from its sessions which nodes are unreachable (`Inputs::last_contacts`). State
+//! does not, because leases are not written to the Raft log. The resulting conditions and taints
+//! are written once, and `controllers::cluster::eviction` evicts pods based on the taints.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,25 +31,26 @@ const PRESSURES: [(&str, &str); 4] = [
     ("PIDPressure", "node.kubernetes.io/pid-pressure"),
     ("NetworkUnavailable", "node.kubernetes.io/network-unavailable"),
 ];
-/// The annotation with a node's conditions from before its silence. They are restored when the node
-/// is heard again and has not reported new ones.
-const BEFORE_SILENCE: &str = "node.mainstay.io/conditions-before-silence";
-/// The first taints of a node with a server. Tutorials remove one or the other before their first
+/// The annotation with a node's conditions from before it became unreachable. They are restored
+/// when the node reconnects and has not reported new ones.
+const SAVED_CONDITIONS: &str = "node.mainstay.io/conditions-before-silence";
+/// The initial taints of a node with a server. Tutorials remove one or the other before their first
 /// pod, and kubectl fails when the taint is missing. On a node with an agent, the taints only make
-/// pods prefer other nodes, so that a cluster of one node runs pods in any case.
+/// pods prefer other nodes, so that a single-node cluster still runs pods.
 const SERVER_TAINTS: [&str; 2] = [ROLE, "node-role.kubernetes.io/master"];
-/// The annotation of nodes that have got these taints: taints that a user removes do not come back.
+/// The annotation of nodes that were given these taints, so that taints removed by a user are not
+/// added again.
 const GIVEN: &str = "node.mainstay.io/role-taints";
-const SILENT: &str = "NodeStatusUnknown";
-/// The reason in the condition of a pod that is not ready because its node is silent.
-const POD_SILENT: &str = health::NODE_NOT_READY;
-/// The percentage of nodes that are not ready from which on no pod is evicted: a fault of the
-/// control plane or the network is then likelier than faults of so many nodes (Kubernetes'
-/// unhealthy zone threshold, for 3 nodes and more).
+const STATUS_UNKNOWN: &str = "NodeStatusUnknown";
+/// The condition reason of a pod that is not ready because its node is unreachable.
+const POD_NODE_NOT_READY: &str = health::NODE_NOT_READY;
+/// The percentage of not-ready nodes at or above which no pod is evicted: a control plane or
+/// network failure is then more likely than so many node failures (Kubernetes' unhealthy zone
+/// threshold, for 3 or more nodes).
 const DISRUPTED_PERCENT: usize = 55;
 
-/// Seconds between two plans for a silent node, in case its return was not noted (Kubernetes'
-/// monitor period).
+/// Seconds between reconciliations of an unreachable node, in case its return was missed
+/// (Kubernetes' monitor period).
 const MONITOR_SECONDS: i64 = 5;
 
 /// Maintains the conditions and taints of every node.
@@ -99,16 +100,16 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     }
     match silence {
         Silence::Until(_)
-            if object.annotation(BEFORE_SILENCE).is_some()
+            if object.annotation(SAVED_CONDITIONS).is_some()
                 && inputs.unheard.contains(&NodeName::new(&key.name)) =>
         {
             wake_at = wake_at.min(inputs.now.plus_seconds(MONITOR_SECONDS));
         }
-        Silence::Until(_) if object.annotation(BEFORE_SILENCE).is_some() => {
+        Silence::Until(_) if object.annotation(SAVED_CONDITIONS).is_some() => {
             speak_again(view, object, &mut node, &mut batch, inputs)
         }
         Silence::Over if !is_unknown(&node) => {
-            fall_silent(view, object, &mut node, &mut batch, inputs)
+            mark_unreachable(view, object, &mut node, &mut batch, inputs)
         }
         _ => {}
     }
@@ -147,16 +148,16 @@ fn free_extended_resources(node: &mut Node) {
     }
 }
 
-/// Whether a node counts as silent.
+/// Whether a node is considered unreachable.
 enum Silence {
-    /// The node is heard; without a new heartbeat, it counts as silent from this time on.
+    /// The node is reachable; without a new heartbeat, it becomes unreachable at this time.
     Until(Timestamp),
-    /// The node counts as silent.
+    /// The node is considered unreachable.
     Over,
 }
 
 impl Silence {
-    /// The time to plan the node again.
+    /// The time to reconcile the node again.
     fn next(&self, now: Timestamp) -> Timestamp {
         match self {
             Self::Until(at) => *at,
@@ -166,8 +167,9 @@ impl Silence {
 }
 
 fn silence(name: &str, inputs: &Inputs<'_>) -> Silence {
-    let last_heard = inputs.last_heard.get(&NodeName::new(name)).copied().unwrap_or(inputs.now);
-    let limit = last_heard.plus_seconds(inputs.timing.node_silence_seconds);
+    let last_contacts =
+        inputs.last_contacts.get(&NodeName::new(name)).copied().unwrap_or(inputs.now);
+    let limit = last_contacts.plus_seconds(inputs.timing.node_silence_seconds);
     if limit <= inputs.now { Silence::Over } else { Silence::Until(limit) }
 }
 
@@ -215,14 +217,16 @@ fn status_of<'a>(node: &'a Node, kind: &str) -> Option<&'a str> {
     conditions.iter().find(|c| c.type_ == kind).map(|c| c.status.as_str())
 }
 
-/// Whether a node counts as silent.
+/// Whether a node is considered unreachable.
 pub(super) fn is_unknown(node: &Node) -> bool {
     let conditions = node.status.iter().flat_map(|s| s.conditions.iter().flatten());
-    conditions.into_iter().any(|c| c.type_ == "Ready" && c.reason.as_deref() == Some(SILENT))
+    conditions
+        .into_iter()
+        .any(|c| c.type_ == "Ready" && c.reason.as_deref() == Some(STATUS_UNKNOWN))
 }
 
 /// Sets all conditions to Unknown and the node's pods to not ready, so that they get no requests.
-fn fall_silent(
+fn mark_unreachable(
     view: &View,
     object: &Object,
     node: &mut Node,
@@ -237,23 +241,30 @@ fn fall_silent(
     for condition in conditions {
         let since = (condition.status != "Unknown").then(|| inputs.now.to_time());
         condition.status = "Unknown".to_owned();
-        condition.reason = Some(SILENT.to_owned());
+        condition.reason = Some(STATUS_UNKNOWN.to_owned());
         condition.message = Some("Kubelet stopped posting node status.".to_owned());
         condition.last_transition_time = since.or(condition.last_transition_time.take());
     }
     let annotations = node.metadata.annotations.get_or_insert_default();
-    annotations.insert(BEFORE_SILENCE.to_owned(), before);
+    annotations.insert(SAVED_CONDITIONS.to_owned(), before);
     let message = format!("Node {} status is now: NodeNotReady", object.key().name);
     batch.event(object, NAME, "NodeNotReady", message);
     for (pod_object, pod) in pods_of(view, object) {
         if pods::is_ready(pod) && !pods::is_over(pod) {
-            set_ready(pod_object, pod, "False", Some(POD_SILENT), inputs.now.to_time(), batch);
+            set_ready(
+                pod_object,
+                pod,
+                "False",
+                Some(POD_NODE_NOT_READY),
+                inputs.now.to_time(),
+                batch,
+            );
             batch.warning(pod_object, NAME, "NodeNotReady", "Node is not ready".to_owned());
         }
     }
 }
 
-/// Undoes [`fall_silent`], except for conditions that the agent has reported since.
+/// Undoes [`mark_unreachable`], except for conditions that the agent has reported since.
 fn speak_again(
     view: &View,
     object: &Object,
@@ -262,7 +273,7 @@ fn speak_again(
     inputs: &Inputs<'_>,
 ) {
     let annotations = node.metadata.annotations.get_or_insert_default();
-    let before = annotations.remove(BEFORE_SILENCE).unwrap_or_default();
+    let before = annotations.remove(SAVED_CONDITIONS).unwrap_or_default();
     let now = inputs.now.to_time();
     if is_unknown(node) {
         let conditions: Vec<NodeCondition> = serde_json::from_str(&before).unwrap_or_default();
@@ -273,7 +284,7 @@ fn speak_again(
     }
     for (pod_object, pod) in pods_of(view, object) {
         let ready = pods::condition(pod, "Ready");
-        let ours = ready.is_some_and(|c| c.reason.as_deref() == Some(POD_SILENT));
+        let ours = ready.is_some_and(|c| c.reason.as_deref() == Some(POD_NODE_NOT_READY));
         let runs = pods::condition(pod, "ContainersReady").is_none_or(|c| c.status == "True");
         if ours && runs && !pods::is_over(pod) {
             set_ready(pod_object, pod, "True", None, now.clone(), batch);
@@ -321,7 +332,8 @@ fn is_ours(taint: &Taint) -> bool {
     condition || [NOT_READY, UNREACHABLE, UNSCHEDULABLE].contains(&taint.key.as_str())
 }
 
-/// The taints that the node should have, and the time to plan it again when a taint has to wait.
+/// The taints that the node should have, and the time to reconcile it again when a taint is
+/// delayed.
 fn taints(
     view: &View,
     object: &Object,
@@ -361,8 +373,8 @@ fn taints(
     (taints, retry)
 }
 
-/// Whether a node that is not ready may lose its pods now: not while most nodes are not ready, and
-/// otherwise one node after the other. The error has the time to ask again.
+/// Whether the pods of a not-ready node may be evicted now: never while most nodes are not ready,
+/// and otherwise one node at a time. The error has the time to check again.
 fn may_evict(view: &View, object: &Object, inputs: &Inputs<'_>) -> Result<(), Option<Timestamp>> {
     let nodes: Vec<(&Object, &Node)> = view.agent_nodes().collect();
     let bad = nodes.iter().filter(|(o, n)| is_suspect(o, n, inputs)).count();
@@ -394,12 +406,12 @@ fn may_evict(view: &View, object: &Object, inputs: &Inputs<'_>) -> Result<(), Op
     }
 }
 
-/// Whether a node is not ready, or has been silent for half of the time after which it counts as
-/// silent. Nodes with a common fault fall silent within seconds, and the first of them must not
-/// lose its pods before the others are counted.
+/// Whether a node is not ready, or has sent no heartbeat for half of the unreachable timeout. Nodes
+/// with a common failure drop out within seconds of each other, and the first of them must not lose
+/// its pods before the others are counted.
 fn is_suspect(object: &Object, node: &Node, inputs: &Inputs<'_>) -> bool {
-    let last_heard = inputs.last_heard.get(&NodeName::new(&object.key().name)).copied();
+    let last_contacts = inputs.last_contacts.get(&NodeName::new(&object.key().name)).copied();
     let half = inputs.timing.node_silence_seconds.max(2) / 2;
-    let unheard = last_heard.is_some_and(|at| at.plus_seconds(half) <= inputs.now);
+    let unheard = last_contacts.is_some_and(|at| at.plus_seconds(half) <= inputs.now);
     unheard || status_of(node, "Ready") != Some("True")
 }

@@ -1,7 +1,7 @@
 //! Groups of pods that start together or not at all.
 //!
-//! A pod names its group by a label, and the group is an object of the custom kind PodGroup, both
-//! as in the plugins of Kubernetes' scheduler (ADR 0051).
+//! A pod specifies its group with a label, and the group is a PodGroup custom resource, both as in
+//! the Kubernetes scheduler plugins (ADR 0051).
 
 use controller_core::pods;
 use k8s_openapi::api::core::v1::Pod;
@@ -30,7 +30,7 @@ pub(super) fn is_group(key: &Key) -> bool {
 /// The number of pods that must start together; `None` when the group does not exist.
 pub(super) fn least(view: &View, group: &Key) -> Option<usize> {
     let least = view.object(group)?.value()["spec"]["minMember"].as_u64();
-    // A group without a number does not wait.
+    // A group without a minimum does not wait.
     Some(least.and_then(|least| usize::try_from(least).ok()).unwrap_or(0))
 }
 

@@ -34,7 +34,7 @@ fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
         batch.create(&PriorityClass {
             metadata: ObjectMeta { name: Some((*name).to_owned()), ..ObjectMeta::default() },
             value: Some(*value),
-            description: Some(format!("For pods without which {of} does not work.")),
+            description: Some(format!("Used for pods that are critical to {of}.")),
             preemption_policy: Some("PreemptLowerPriority".to_owned()),
             ..PriorityClass::default()
         });

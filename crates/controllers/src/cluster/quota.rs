@@ -1,8 +1,8 @@
-//! The status of ResourceQuotas: the use of each resource is counted again when it may have
+//! The status of ResourceQuotas: the usage of each resource is recalculated when it may have
 //! changed.
 //!
-//! Admission adds the objects that it admits to the quota; this controller counts objects that end,
-//! that are deleted and that controllers create.
+//! Admission adds the objects that it admits to the quota; this controller accounts for objects
+//! that terminate, are deleted, or are created by controllers.
 
 use std::collections::BTreeSet;
 

@@ -254,7 +254,7 @@ fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     batch.into_result(None)
 }
 
-/// Whether changes to a built-in role or binding stay.
+/// Whether changes to a built-in role or binding are preserved.
 pub(super) fn is_left_alone(object: &Object) -> bool {
     object.is_terminating() || object.annotation(AUTOUPDATE) == Some("false")
 }

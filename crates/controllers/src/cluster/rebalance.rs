@@ -1,7 +1,7 @@
-//! Finds pods to move for an even load of the nodes, and the reasons why other pods must stay.
+//! Finds pods to move to balance the load across nodes, and the reasons why other pods must stay.
 //!
 //! The scheduler never moves a pod, so a node that joins later stays empty until new pods are
-//! created. `mainstay rebalance` asks for the moves, and evicts the pods that may move.
+//! created. `mainstay rebalance` requests the moves, and evicts the pods that can move.
 
 use controller_core::pods;
 use k8s_openapi::api::{
@@ -21,7 +21,7 @@ pub struct Rebalance {
     pub moves: Vec<Move>,
     /// The pods that stay, with the reason.
     pub obstacles: Vec<Obstacle>,
-    /// The workloads that lack a ready pod now; none of their pods moves.
+    /// The workloads that are currently missing a ready pod; none of their pods is moved.
     pub unready: Vec<Key>,
 }
 
@@ -70,7 +70,7 @@ impl Workload<'_> {
 }
 
 /// The pods that should move now. The only pod of a workload moves only with `singles`, because no
-/// other pod answers while it moves.
+/// other pod serves requests while it moves.
 pub fn rebalance(view: &View, singles: bool, now: Timestamp) -> Rebalance {
     let mut cluster = Cluster::of(view);
     let budgets = disruption::budgets(view, now);
@@ -91,7 +91,7 @@ pub fn rebalance(view: &View, singles: bool, now: Timestamp) -> Rebalance {
                 _ => forbidden(&budgets, object),
             };
             if let Some(reason) = reason {
-                // The pod counts on its old node again. The reason holds for all pods of the
+                // The pod is counted on its old node again. The reason applies to all pods of the
                 // workload.
                 cluster.put_back(object);
                 found.obstacles.push(Obstacle { pod, node: from, reason });
@@ -105,14 +105,13 @@ pub fn rebalance(view: &View, singles: bool, now: Timestamp) -> Rebalance {
 }
 
 /// The reason why the only pod of a workload stays.
-const ALONE: &str = "it is the only pod of its workload, and nothing answers while it moves; \
-                     --singles moves it too";
+const ALONE: &str = "it is the only pod of its workload, so moving it causes downtime; use --singles to move it anyway";
 
 /// The reason why a pod must stay: its budget allows no eviction now. A budget that allows one
 /// eviction at a time does not keep the pods from moving one after the other.
 fn forbidden(budgets: &[Budget], pod: &Object) -> Option<String> {
     let closed = budgets.iter().any(|budget| budget.allowed <= 0 && budget.guards(pod));
-    closed.then(|| "its PodDisruptionBudget lets no pod go now".to_owned())
+    closed.then(|| "its PodDisruptionBudget currently allows no disruptions".to_owned())
 }
 
 /// The workloads in order of their keys.

@@ -17,7 +17,7 @@ use state::{Change, View};
 const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
 
 /// The priorities of a group that users define, and of its versions.
-const CUSTOM_PRIORITY: (i32, i32) = (1000, 100);
+const CUSTOM_PRIORITY: Priorities = Priorities { of_group: 1000, of_version: 100 };
 
 /// Maintains an APIService for every served group and version.
 pub(crate) const CONTROLLER: Controller =
@@ -30,15 +30,20 @@ type GroupVersion<'a> = (&'a str, &'a str);
 struct Registration {
     /// The value of the label that names the controller of the APIService.
     managed: &'static str,
-    /// The priorities of the group and of the version.
-    priorities: (i32, i32),
+    priorities: Priorities,
+}
+
+/// The priorities of a group and of one of its versions.
+struct Priorities {
+    of_group: i32,
+    of_version: i32,
 }
 
 fn key((group, version): GroupVersion<'_>) -> Key {
     Key::of::<APIService>("", &format!("{version}.{group}"))
 }
 
-/// The groups and versions that definitions of custom kinds add.
+/// The groups and versions that CustomResourceDefinitions add.
 fn custom(view: &View) -> impl Iterator<Item = GroupVersion<'_>> {
     let all = view.kinds().custom().flat_map(|info| info.group_versions());
     all.map(|(group, version, _)| (group.as_str(), version.as_str()))
@@ -48,7 +53,8 @@ fn custom(view: &View) -> impl Iterator<Item = GroupVersion<'_>> {
 fn served<'a>(view: &View, name: &'a str) -> Option<(GroupVersion<'a>, Registration)> {
     let (version, group) = name.split_once('.')?;
     let registration = if kinds::group_versions().contains(&(group, version)) {
-        Registration { managed: "onstart", priorities: kinds::group_priority(group, version) }
+        let (of_group, of_version) = kinds::group_priority(group, version);
+        Registration { managed: "onstart", priorities: Priorities { of_group, of_version } }
     } else {
         custom(view).find(|served| *served == (group, version))?;
         Registration { managed: "true", priorities: CUSTOM_PRIORITY }
@@ -100,12 +106,12 @@ fn reconcile(view: &View, at: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     batch.into_result(None)
 }
 
-fn spec((group, version): GroupVersion<'_>, (of_group, of_version): (i32, i32)) -> APIServiceSpec {
+fn spec((group, version): GroupVersion<'_>, priorities: Priorities) -> APIServiceSpec {
     APIServiceSpec {
         group: Some(group.to_owned()).filter(|group| !group.is_empty()),
         version: Some(version.to_owned()),
-        group_priority_minimum: of_group,
-        version_priority: of_version,
+        group_priority_minimum: priorities.of_group,
+        version_priority: priorities.of_version,
         ..APIServiceSpec::default()
     }
 }

@@ -1,10 +1,10 @@
-//! The rosters of witnesses, and the time by which a silent node has stopped its pods of
-//! StatefulSets (docs/adr/0039-fencing.md).
+//! Witness rosters, and the time by which an unreachable node has stopped its StatefulSet pods
+//! (docs/adr/0039-fencing.md).
 //!
-//! A majority of a roster can renew the leases of its members without a leader. The leader
-//! publishes a roster whenever the set of nodes changes, and keeps each older one in State while a
-//! node may still use it. A silent node has stopped its pods only when the leader has been in
-//! contact, for the whole fencing period, with so many other members that the rest is not a
+//! A majority of a roster can renew its members' leases without a leader. The leader publishes a
+//! roster whenever the set of nodes changes, and keeps each older one in State while a node may
+//! still use it. An unreachable node is known to have stopped its pods only when the leader has
+//! been in contact, for the whole fencing period, with enough other members that the rest are not a
 //! majority.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ use k8s_openapi::{
 };
 use model::{
     GroupKind, Key, NodeName, Object, Revision, Timestamp,
-    fencing::{Roster, WITNESS_SILENCE_SECONDS, majority},
+    fencing::{Roster, WITNESS_NO_CONTACT_SECONDS, majority},
 };
 use state::{Change, Expect, Op, Part, View};
 
@@ -34,11 +34,11 @@ const ROSTERS: &str = "mainstay-rosters";
 /// The ConfigMap with the rosters of the previous cluster, while some of its nodes are missing.
 const PREVIOUS_ROSTERS: &str = "mainstay-previous-rosters";
 
-/// Most rosters in State; a further one waits until one is retired. Sixteen rosters of a thousand
-/// nodes have about 300 KiB.
+/// Maximum rosters in State; another one waits until one is retired. Sixteen rosters of a thousand
+/// nodes take about 300 KiB.
 const ROSTERS_MAX: usize = 16;
 
-/// Seconds between two plans that wait for contacts, which are not in State.
+/// Seconds between reconciliations that wait for contacts, which are not in State.
 pub(crate) const RECHECK_SECONDS: i64 = 5;
 
 /// Publishes and retires rosters.
@@ -110,14 +110,14 @@ pub(crate) fn forget(view: &View, batch: &mut Batch) {
 
 // --- the end of a node's pods ---
 
-/// The time from which no roster of this cluster can have kept the pods of a silent node running;
-/// `None` while the leader hears too few other nodes.
+/// The time from which no roster of this cluster can have kept the pods of an unreachable node
+/// running; `None` while the leader is in contact with too few other nodes.
 pub(crate) fn outvoted_at(view: &View, node: &Object, inputs: &Inputs<'_>) -> Option<Timestamp> {
     outvoted_in(&rosters(view, ROSTERS), node, inputs)
 }
 
 /// As [`outvoted_at`], for the rosters of the previous cluster. They matter for a node that has not
-/// come back, unless the cluster runs a commit and has no StatefulSet.
+/// rejoined, unless the cluster has applied a commit and has no StatefulSet.
 pub(crate) fn outvoted_in_previous_at(
     view: &View,
     node: &Object,
@@ -136,7 +136,8 @@ fn outvoted_in(
     let node = NodeName::new(&node.key().name);
     let in_contact_since = |member: &NodeName| {
         let contact = inputs.witnesses.contacts.get(member).filter(|_| *member != node)?;
-        (inputs.now < contact.last.plus_seconds(WITNESS_SILENCE_SECONDS)).then_some(contact.since)
+        (inputs.now < contact.last.plus_seconds(WITNESS_NO_CONTACT_SECONDS))
+            .then_some(contact.since)
     };
     let mut own = rosters.values().filter(|members| members.contains(&node));
     own.try_fold(Timestamp::default(), |latest, members| {
@@ -144,8 +145,8 @@ fn outvoted_in(
     })
 }
 
-/// The time since which every majority of the members has one that confirms nothing. `since` gives
-/// that time for a single member.
+/// The time since which every majority of the members includes one that confirms no leases. `since`
+/// gives that time for a single member.
 fn blocked_since(
     members: &Members,
     since: impl Fn(&NodeName) -> Option<Timestamp>,

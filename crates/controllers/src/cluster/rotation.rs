@@ -1,68 +1,67 @@
-//! The replacement of the cluster's keys: of its CA, and of the key that signs tokens.
+//! Rotation of the cluster's keys: its CA, and the token signing key.
 //!
-//! A step begins when every machine has done the one before, so at each moment every machine
-//! accepts what every other one shows, and a machine that was away can go on from where it was. Who
-//! does the steps is `server::certificates::rotation`.
+//! A step starts when every host has completed the previous one, so every host always trusts the
+//! certificates that the others present, and a host that was offline can resume where it stopped.
+//! `server::certificates::rotation` performs the steps.
 
 use model::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Seconds after which the pods have the files with a new CA. A node that is connected writes them
-/// at once.
+/// Seconds after which pods have the files with a new CA. A connected node writes them immediately.
 const FILES_SECONDS: i64 = 30;
 
-/// A step of a replacement.
+/// A step of a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Step {
-    /// Every machine learns to accept both CAs, and the old keys sign.
+    /// Every host starts to trust both CAs; the old keys still sign.
     Accept,
-    /// The new keys sign, and nodes renew their certificates. The servers still show certificates
-    /// of the old CA, for people whose kubeconfig knows no other.
+    /// The new keys sign, and nodes renew their certificates. The servers still present
+    /// certificates from the old CA, for users whose kubeconfig trusts only that CA.
     Renew,
-    /// The servers renew their certificates, and both CAs are accepted.
+    /// The servers renew their certificates, and both CAs are trusted.
     Show,
-    /// The old CA counts no longer.
+    /// The old CA is no longer trusted.
     Done,
 }
 
-/// The state of a replacement.
+/// The state of a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rotation {
-    /// Rises with each step, also from one replacement to the next.
+    /// Increases with each step, and across rotations.
     pub number: u64,
-    /// The present step.
+    /// The current step.
     pub step: Step,
-    /// The time at which the step began.
+    /// The time at which the step started.
     pub since: Timestamp,
-    /// The time until which the old CA stays, for people.
+    /// The time until which the old CA is kept, for users.
     pub keep_until: Timestamp,
 }
 
-/// How far a server is.
+/// The progress of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerProgress {
-    /// The server does not answer.
+    /// The server is unreachable.
     Silent,
-    /// The server's release does not know replacements.
+    /// The server's release does not support rotation.
     Older,
-    /// The server has done the step with this number, or had none to do (0).
+    /// The server has completed the step with this number, or had none to complete (0).
     Did(u64),
 }
 
-/// How far a node is, as the leader saw when the node's agent connected last.
+/// The progress of a node, as the leader observed it when the node's agent last connected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeProgress {
     /// Whether the agent is connected now.
     pub connected: bool,
-    /// Whether the node accepts the new CA.
+    /// Whether the node trusts the new CA.
     pub accepts: bool,
     /// Whether the new CA has signed the node's certificate.
     pub renewed: bool,
 }
 
-/// All machines of the cluster.
+/// All servers and nodes of the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Machines {
     /// The servers by address.
@@ -72,8 +71,8 @@ pub struct Machines {
 }
 
 impl Rotation {
-    /// The first step of a replacement. Keeps the old CA for `keep_seconds`; `last` is the number
-    /// of the replacement before.
+    /// The first step of a rotation. Keeps the old CA for `keep_seconds`; `last` is the number of
+    /// the previous rotation.
     pub fn begin(last: u64, keep_seconds: i64, now: Timestamp) -> Self {
         let keep_until = now.plus_seconds(keep_seconds);
         Self { number: last + 1, step: Step::Accept, since: now, keep_until }
@@ -84,7 +83,7 @@ impl Rotation {
         self.step < Step::Done
     }
 
-    /// What the present step waits for: the machines, each with what to do about it.
+    /// The hosts that the current step is waiting for, each with a suggested action.
     pub fn obstacles(&self, machines: &Machines) -> Vec<String> {
         let servers = machines.servers.iter();
         let servers = servers.filter_map(|(address, found)| self.of_server(address, *found));
@@ -96,7 +95,7 @@ impl Rotation {
     fn of_server(&self, address: &str, found: ServerProgress) -> Option<String> {
         match found {
             ServerProgress::Did(number) if number >= self.number => None,
-            ServerProgress::Did(_) => Some(format!("server {address} takes the new keys")),
+            ServerProgress::Did(_) => Some(format!("server {address} is installing the new keys")),
             ServerProgress::Older => Some(outdated(address)),
             ServerProgress::Silent => Some(silent(address)),
         }
@@ -109,22 +108,22 @@ impl Rotation {
         }
         Some(match (connected, accepts) {
             (false, _) => format!(
-                "node {node} is not connected: start its agent, or `kubectl delete node {node}` if \
-                 it does not come back"
+                "node {node} is not connected; start its agent, or run `kubectl delete node {node}` if it is \
+                 permanently lost"
             ),
             (true, false) => format!(
-                "node {node} does not accept the new CA yet: if this lasts, update its agent"
+                "node {node} does not trust the new CA yet; if this persists, upgrade its agent"
             ),
-            (true, true) => format!("node {node} renews its certificate"),
+            (true, true) => format!("node {node} is renewing its certificate"),
         })
     }
 
-    /// The earliest time of the next step: nobody has to ask the machines before.
+    /// The earliest time of the next step; the hosts need not be polled before then.
     pub fn due_at(&self) -> Timestamp {
         if self.step == Step::Renew { self.keeps_until() } else { self.since }
     }
 
-    /// The next step, when it may begin.
+    /// The next step, if it can start.
     pub fn next(&self, machines: &Machines, now: Timestamp) -> Option<Self> {
         if !self.obstacles(machines).is_empty() {
             return None;
@@ -139,7 +138,7 @@ impl Rotation {
         Some(Self { number: self.number + 1, step, since: now, ..*self })
     }
 
-    /// The time until which the servers show certificates of the old CA.
+    /// The time until which the servers present certificates from the old CA.
     pub fn keeps_until(&self) -> Timestamp {
         match self.step {
             Step::Accept => self.keep_until,
@@ -148,8 +147,8 @@ impl Rotation {
     }
 }
 
-/// Why no replacement can begin; empty when it can. It needs every server, since one that does not
-/// know replacements would lose the others.
+/// The reasons why a rotation cannot start; empty when it can. It needs every server, since one
+/// that does not support rotation would lose contact with the others.
 pub fn hindrances(servers: &[(String, ServerProgress)]) -> Vec<String> {
     let text = |(address, found): &(String, ServerProgress)| match found {
         ServerProgress::Did(_) => None,
@@ -160,13 +159,13 @@ pub fn hindrances(servers: &[(String, ServerProgress)]) -> Vec<String> {
 }
 
 fn outdated(address: &str) -> String {
-    format!("server {address} has a release that cannot replace keys: update it")
+    format!("server {address} runs a release that does not support key rotation; upgrade it")
 }
 
 fn silent(address: &str) -> String {
     format!(
-        "server {address} does not answer: start it, or `mainstay server remove {address}` if it \
-         does not come back"
+        "server {address} is unreachable; start it, or run `mainstay server remove {address}` if it is \
+         permanently lost"
     )
 }
 
@@ -177,7 +176,8 @@ mod tests {
     const NOW: Timestamp = Timestamp(1_790_000_000_000);
     const DAY: i64 = 86_400;
 
-    /// The node accepts the new CA, and has renewed its certificate; `None` when it was never seen.
+    /// Whether the node trusts the new CA and has renewed its certificate; `None` when it was never
+    /// seen.
     fn machines(server: ServerProgress, node: Option<(bool, bool)>) -> Machines {
         let seen = |(accepts, renewed)| NodeProgress { connected: true, accepts, renewed };
         let node = node.map(seen).unwrap_or_default();
@@ -187,25 +187,25 @@ mod tests {
         }
     }
 
-    /// What must not happen: a step begins while one machine would refuse another.
+    /// A step must not start while one host would reject another.
     #[test]
     fn rotation_step_waits_until_servers_and_nodes_finish_the_previous_one() {
         use ServerProgress::{Did, Older, Silent};
         let both = Some((true, true));
         let table = [
             (Step::Accept, Did(5), Some((true, false)), Ok(Step::Renew)),
-            (Step::Accept, Did(4), both, Err("server b takes the new keys")),
+            (Step::Accept, Did(4), both, Err("server b is installing the new keys")),
             (Step::Accept, Silent, both, Err("mainstay server remove b")),
-            (Step::Accept, Older, both, Err("update it")),
+            (Step::Accept, Older, both, Err("upgrade it")),
             (Step::Accept, Did(5), None, Err("kubectl delete node n")),
-            (Step::Accept, Did(5), Some((false, false)), Err("update its agent")),
+            (Step::Accept, Did(5), Some((false, false)), Err("upgrade its agent")),
             (Step::Renew, Did(5), both, Ok(Step::Show)),
-            (Step::Renew, Did(5), Some((true, false)), Err("node n renews")),
-            (Step::Renew, Silent, both, Err("server b does not answer")),
+            (Step::Renew, Did(5), Some((true, false)), Err("node n is renewing")),
+            (Step::Renew, Silent, both, Err("server b is unreachable")),
             (Step::Renew, Did(5), None, Err("node n is not connected")),
-            // A node that has both may be away for the rest.
+            // A node that has done both may be offline for the remaining steps.
             (Step::Show, Did(5), None, Ok(Step::Done)),
-            (Step::Show, Did(4), both, Err("server b takes")),
+            (Step::Show, Did(4), both, Err("server b is installing")),
         ];
         for (step, server, node, expected) in table {
             let now = Rotation { number: 5, step, since: NOW, keep_until: NOW };
@@ -240,7 +240,10 @@ mod tests {
     fn rotation_requires_all_servers_to_be_reachable_and_up_to_date() {
         let all = |found| vec![("a".to_owned(), ServerProgress::Did(0)), ("b".to_owned(), found)];
         assert_eq!(hindrances(&all(ServerProgress::Did(0))), [""; 0]);
-        assert!(hindrances(&all(ServerProgress::Older))[0].contains("b has a release that cannot"));
-        assert!(hindrances(&all(ServerProgress::Silent))[0].contains("b does not answer"));
+        assert!(
+            hindrances(&all(ServerProgress::Older))[0]
+                .contains("b runs a release that does not support")
+        );
+        assert!(hindrances(&all(ServerProgress::Silent))[0].contains("b is unreachable"));
     }
 }

@@ -18,7 +18,7 @@ use super::{eviction, pod_group};
 use crate::{survivors, workloads::disruption};
 
 pub(crate) const NAME: &str = "default-scheduler";
-/// The reason in the condition of a pod that no node has room for.
+/// The condition reason of a pod that fits on no node.
 const UNSCHEDULABLE: &str = "Unschedulable";
 /// The reason and message of a pod that is evicted for a pod of higher priority.
 const PREEMPTION_REASON: &str = "PreemptionByScheduler";
@@ -175,7 +175,7 @@ pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -
         let preemption = preemption
             .get_or_insert_with(|| Preemption::of(view, disruption::budgets(view, inputs.now)));
         if let Some(room) = preemption.find_preemption(cluster, object) {
-            // Later pods in the queue must not take this crate.
+            // Later pods in the queue must not take this capacity.
             cluster.assume(object, &room.node);
             preempt(object, pod, &why, room, inputs.now, &mut plan);
             continue;
@@ -188,8 +188,8 @@ pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -
     plan
 }
 
-/// Binds the pods of a group that fit on nodes, if they and the running pods of the group are as
-/// many as must start together; else binds none of them. No pod is evicted for a group.
+/// Binds the pods of a group that fit on nodes, if together with the group's running pods they
+/// reach the minimum; otherwise binds none of them. No pod is preempted for a group.
 fn place_group(
     cluster: &mut Cluster,
     view: &View,
@@ -211,14 +211,16 @@ fn place_group(
     let all = running + members.len();
     let name = format!("PodGroup {}/{}", group.namespace, group.name);
     let why = match pod_group::least(view, group) {
-        None => Some(format!("{name} is not there, and its pods wait for it.")),
+        None => Some(format!("{name} not found; its pods are waiting for it.")),
         Some(least) if all < least => {
-            Some(format!("{name} starts {least} pods together, and has {all}."))
+            Some(format!("{name} requires {least} pods to start together, but has only {all}."))
         }
         Some(least) if room < least => {
             let why = nodes.iter().find_map(|node| node.as_ref().err());
             let why = why.map(ToString::to_string).unwrap_or_default();
-            Some(format!("{name} starts {least} pods together, and has room for {room}: {why}"))
+            Some(format!(
+                "{name} requires {least} pods to start together, but only {room} can be scheduled: {why}"
+            ))
         }
         Some(_) => None,
     };
@@ -256,7 +258,7 @@ fn preempt(
         batch.event(victim, NAME, "Preempted", message);
         eviction::evict(victim, of, PREEMPTION_REASON, PREEMPTION_MESSAGE, now, &mut batch);
     }
-    let message = format!("{why} Pods of lower priority make room for it on node {node}.");
+    let message = format!("{why} Preempting lower-priority pods on node {node}.");
     let wait = Wait { reason: UNSCHEDULABLE, message, node: Some(node) };
     explain_with(batch, object, pod, wait, now, plan);
 }
@@ -303,7 +305,7 @@ impl Wait {
         Self { reason, message, node: None }
     }
 
-    /// No node has room for the pod, and evictions cannot make room.
+    /// The pod fits on no node, and preemption cannot help.
     fn insufficient_resources(pod: &Pod, why: &Why) -> Self {
         let polite = pod.spec.as_ref().is_some_and(|spec| !may_preempt(spec));
         let more = if polite { POLITE } else { "" };
@@ -311,7 +313,7 @@ impl Wait {
     }
 }
 
-/// The end of Kubernetes' message for a pod whose policy forbids it to evict other pods.
+/// The suffix of Kubernetes' message for a pod whose policy forbids preemption.
 const POLITE: &str = " preemption: not eligible due to preemptionPolicy=Never.";
 
 fn explain(object: &Object, pod: &Pod, wait: Wait, now: Timestamp, plan: &mut ReconcileResult) {

@@ -1,8 +1,8 @@
-//! Shows servers as nodes, as clients of Kubernetes expect.
+//! Represents servers as nodes, as Kubernetes clients expect.
 //!
-//! A machine that also runs an agent has one node, which the agent creates; its server adds the
-//! role `control-plane`. A machine with only a server gets a node that runs no pods, and that only
-//! clients of Kubernetes count ([`View::agent_nodes`]).
+//! A host that also runs an agent has one node, which the agent creates; its server adds the role
+//! `control-plane`. A host with only a server gets a node that runs no pods and that only
+//! Kubernetes clients count ([`View::agent_nodes`]).
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,30 +20,30 @@ use state::{Command, Expect, NO_AGENT, Op, Part, View, has_agent};
 /// The label of nodes that run a server.
 pub(super) const ROLE: &str = "node-role.kubernetes.io/control-plane";
 
-/// The annotation with the id that a node's server has in the log.
+/// The annotation with the Raft id of a node's server.
 const SERVER: &str = "node.mainstay.io/server";
 
-/// The machine of a server.
+/// The host of a server.
 #[derive(Clone, Debug)]
 pub struct ServerMachine {
-    /// The name of the machine's node; an agent on the machine would have the same name.
+    /// The host's node name; an agent on the same host would use it too.
     pub node: NodeName,
-    /// The address at which other machines reach this machine.
+    /// The address at which other hosts reach this one.
     pub ip: String,
     /// The port of the server's API, which also has the endpoints of a kubelet.
     pub port: u16,
     /// The kernel, the operating system and the versions.
     pub info: NodeSystemInfo,
-    /// The machine's processors, in thousandths.
+    /// The host's CPU capacity, in millicores.
     pub cpu_milli: i64,
-    /// The machine's memory.
+    /// The host's memory.
     pub memory_bytes: i64,
 }
 
-/// The error of a server that cannot show its machine as a node.
+/// The error of a server that cannot register its host as a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NameTaken {
-    /// The name that another machine has.
+    /// The name that another host uses.
     pub node: NodeName,
 }
 
@@ -51,8 +51,8 @@ impl std::fmt::Display for NameTaken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "another machine is the node {}: this server is not among the nodes until its machine \
-             has a host name of its own",
+            "node name {} is in use by another host; this server will not be listed as a node until it has a \
+             unique hostname",
             self.node
         )
     }
@@ -63,8 +63,8 @@ pub fn server_of(node: &Object) -> Option<u64> {
     u64::from_str_radix(node.annotation(SERVER)?, 16).ok()
 }
 
-/// The commands that make a server's machine a node with the role `control-plane`; empty when it is
-/// one already. Of several servers on one machine, only the first makes the node.
+/// The commands that register a server's host as a node with the role `control-plane`; empty when
+/// it already is one. Of several servers on one host, only the first creates the node.
 pub fn show(
     view: &View,
     server: u64,
@@ -123,8 +123,8 @@ fn new_node(server: u64, machine: &ServerMachine, now: Timestamp) -> Vec<Command
             annotations: Some([(SERVER.to_owned(), format!("{server:016x}"))].into()),
             ..ObjectMeta::default()
         },
-        // The node's mirror pods only have the machine's own address. Without this range, the node
-        // would take a pod range away from the nodes that run pods.
+        // The node's mirror pods use only the host's own address. Without this range, the node
+        // would take a pod CIDR away from the nodes that run pods.
         spec: Some(NodeSpec { pod_cidr: Some(own_range(&machine.ip)), ..NodeSpec::default() }),
         status: Some(status(machine, now)),
     };
@@ -140,7 +140,7 @@ fn own_range(ip: &str) -> String {
 }
 
 fn status(machine: &ServerMachine, now: Timestamp) -> NodeStatus {
-    // `kubectl top` divides by the allocatable processors and memory, so only the pods are 0.
+    // `kubectl top` divides by the allocatable CPU and memory, so only `pods` is 0.
     let amounts = [
         ("cpu", format!("{}m", machine.cpu_milli)),
         ("memory", machine.memory_bytes.to_string()),
@@ -157,8 +157,8 @@ fn status(machine: &ServerMachine, now: Timestamp) -> NodeStatus {
         last_transition_time: Some(now.to_time()),
         last_heartbeat_time: Some(now.to_time()),
     };
-    let no_agent = "this machine runs a server and no agent, so no pod is placed here; \
-                    `mainstay agent join` on it adds one";
+    let no_agent = "this node runs a server but no agent, so no pods are scheduled on it; run `mainstay agent join` on it to \
+         add an agent";
     NodeStatus {
         capacity: Some(amounts.clone()),
         allocatable: Some(amounts),
@@ -168,7 +168,7 @@ fn status(machine: &ServerMachine, now: Timestamp) -> NodeStatus {
         ]),
         conditions: Some(vec![
             condition(NO_AGENT, "ServerOnly", no_agent),
-            condition("Ready", "ServerReady", "the server is in touch"),
+            condition("Ready", "ServerReady", "server is reachable"),
         ]),
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(machine.port) }),
@@ -182,7 +182,7 @@ fn status(machine: &ServerMachine, now: Timestamp) -> NodeStatus {
     }
 }
 
-/// Removes former servers: deletes nodes that had only a server, and takes the role from the
+/// Removes former servers: deletes nodes that had only a server, and removes the role from the
 /// others. Does nothing without `members`, because a cluster always has members.
 pub fn hide_former(view: &View, members: &[u64]) -> Vec<Command> {
     let mut batch = Batch::default();
@@ -204,7 +204,7 @@ pub fn hide_former(view: &View, members: &[u64]) -> Vec<Command> {
 
 /// The command that deletes the node of a machine that had only a server, before the first report
 /// of its new agent. The agent's node then gets a pod range, and taints like any other node.
-pub fn make_room(view: &View, node: &NodeName) -> Option<Command> {
+pub fn delete_server_node(view: &View, node: &NodeName) -> Option<Command> {
     let live = view.object(&Key::of::<Node>("", node.as_str()))?;
     let mut batch = Batch::default();
     if !has_agent(live.view::<Node>()?) {
@@ -213,8 +213,8 @@ pub fn make_room(view: &View, node: &NodeName) -> Option<Command> {
     batch.into_commands().pop()
 }
 
-/// The times at which the leader last heard the servers whose nodes have no agent. `silence` has
-/// the time since the last answer of each other server; `own` is the leader.
+/// The time of the leader's last contact with each server whose node has no agent. `silence` has
+/// the time since each other server's last response; `own` is the leader.
 pub fn heard(
     view: &View,
     own: u64,

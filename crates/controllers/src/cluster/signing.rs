@@ -1,8 +1,8 @@
-//! Requests for certificates: decides which of them the cluster's own signers sign or refuse, and
+//! CertificateSigningRequests: decides which of them the built-in signers sign or reject, and
 //! deletes old ones (kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests).
 //!
-//! No request is approved automatically: machines join without such requests
-//! (`server::membership::join`), so each request waits for a person. The leader has the key and
+//! No request is approved automatically: hosts join without such requests
+//! (`server::membership::join`), so each one needs manual approval. The leader has the key and
 //! signs the approved requests; it takes the orders from [`due`], and writes [`signed`] or
 //! [`failed`].
 
@@ -32,11 +32,11 @@ const SECONDS_MAX: i64 = 365 * 86_400;
 /// The shortest validity of a certificate, as in Kubernetes.
 const SECONDS_MIN: i64 = 600;
 
-/// Seconds until a request with an answer, and one without, is deleted: an hour and a day, as in
+/// Seconds until a completed request and a pending one are deleted: an hour and a day, as in
 /// Kubernetes.
-const ANSWERED_SECONDS: i64 = 3600;
+const COMPLETED_TTL_SECONDS: i64 = 3600;
 const PENDING_SECONDS: i64 = 86_400;
-/// Seconds until a request for a pod is deleted, as in Kubernetes: its node has the answer by then.
+/// Seconds until a request for a pod is deleted, as in Kubernetes: its node has the result by then.
 const OF_POD_SECONDS: i64 = 900;
 
 const CLIENT_USAGES: [&str; 3] = ["digital signature", "key encipherment", "client auth"];
@@ -69,7 +69,7 @@ pub struct Order<'a> {
     /// The stored request.
     pub object: &'a Object,
     request: &'a CertificateSigningRequest,
-    /// The certificate to sign, or the reason why the request is refused.
+    /// The certificate to sign, or the reason why the request is rejected.
     pub answer: Result<Grant, String>,
 }
 
@@ -94,8 +94,8 @@ fn has(request: &CertificateSigningRequest, kind: &str) -> bool {
     conditions.into_iter().any(|c| c.type_ == kind && c.status == "True")
 }
 
-/// The certificate for a request, or the reason for a refusal; `None` when another signer handles
-/// the request.
+/// The certificate for a request, or the reason for rejecting it; `None` when another signer
+/// handles the request.
 fn evaluate(spec: &CertificateSigningRequestSpec) -> Option<Result<Grant, String>> {
     let rule = match spec.signer_name.as_str() {
         CLIENT => client,
@@ -126,7 +126,7 @@ fn grant(spec: &CertificateSigningRequestSpec, holder: Holder, usages: Vec<Strin
 /// The rule for clients: any user name is allowed, because a person approves each request.
 fn client(holder: &Holder, usages: &[String]) -> Result<(), String> {
     if holder.common_name.is_empty() {
-        return Err("a certificate of a client names its user: the subject has no CN".to_owned());
+        return Err("subject has no CN; a client certificate must specify a user name".to_owned());
     }
     used_as(usages, &CLIENT_USAGES)
 }
@@ -137,17 +137,21 @@ fn node_client(holder: &Holder, usages: &[String]) -> Result<(), String> {
         holder.dns_names.is_empty() && holder.addresses.is_empty() && holder.others.is_empty();
     match none {
         true => used_as(usages, &CLIENT_USAGES),
-        false => Err("a node's client certificate has no subject alternative names".to_owned()),
+        false => {
+            Err("a node client certificate must not have subject alternative names".to_owned())
+        }
     }
 }
 
 fn node_serving(holder: &Holder, usages: &[String]) -> Result<(), String> {
     is_node(holder)?;
     if !holder.others.is_empty() {
-        return Err("only DNS names and addresses are allowed as alternative names".to_owned());
+        return Err(
+            "only DNS names and IP addresses are allowed as subject alternative names".to_owned()
+        );
     }
     match holder.dns_names.is_empty() && holder.addresses.is_empty() {
-        true => Err("at least one DNS name or address is required".to_owned()),
+        true => Err("at least one DNS name or IP address is required".to_owned()),
         false => used_as(usages, &SERVER_USAGES),
     }
 }
@@ -169,7 +173,7 @@ fn used_as(usages: &[String], allowed: &[&str; 3]) -> Result<(), String> {
     match fits && usages.iter().any(|usage| usage == needed) {
         true => Ok(()),
         false => Err(format!(
-            "usages must be {needed:?} and may be {:?} and {:?} beside it",
+            "usages must include {needed:?}, and may otherwise include only {:?} and {:?}",
             allowed[0], allowed[1]
         )),
     }
@@ -182,7 +186,7 @@ pub fn signed(order: &Order<'_>, certificate: &str) -> Vec<Command> {
     status_commands(order, CertificateSigningRequestStatus { certificate, ..status })
 }
 
-/// Stores the reason of a refusal in the request, which is final.
+/// Stores the reason for a rejection in the request. The rejection is final.
 pub fn failed(order: &Order<'_>, why: &str, now: Timestamp) -> Vec<Command> {
     let mut status = order.request.status.clone().unwrap_or_default();
     status.conditions.get_or_insert_default().push(CertificateSigningRequestCondition {
@@ -241,7 +245,7 @@ fn over_at(object: &Object, request: &CertificateSigningRequest) -> Timestamp {
     let conditions = request.status.iter().flat_map(|s| s.conditions.iter().flatten());
     let answered = conditions.into_iter().filter_map(|c| c.last_update_time.as_ref()).max();
     match answered {
-        Some(at) => Timestamp::from(at).plus_seconds(ANSWERED_SECONDS),
+        Some(at) => Timestamp::from(at).plus_seconds(COMPLETED_TTL_SECONDS),
         None => created_at(object).plus_seconds(PENDING_SECONDS),
     }
 }

@@ -45,7 +45,8 @@ pub(super) fn mirrors(view: &View, node: &NodeName, pods: &[Object]) -> Option<C
 }
 
 /// The mirror pod of a static pod; `None` for a pod of another node, and for a pod that uses
-/// ConfigMaps, Secrets or claims, because a node must not get such objects by reporting a pod.
+/// ConfigMaps, Secrets or PVCs, because a node must not gain access to such objects by reporting a
+/// pod.
 fn mirror(pod: &Object, node: &NodeName) -> Option<Object> {
     let spec = pod.view::<Pod>()?.spec.as_ref()?;
     let is_own = spec.node_name.as_deref() == Some(node.as_str())

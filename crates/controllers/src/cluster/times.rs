@@ -1,5 +1,5 @@
-//! The time of the leader's configuration that all servers need: how long pods stay on a lost node.
-//! Every server reads it from a ConfigMap when it creates a pod.
+//! The one timeout from the leader's configuration that all servers need: how long pods stay on a
+//! lost node. Every server reads it from a ConfigMap when it creates a pod.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use k8s_openapi::{api::core::v1::ConfigMap, apimachinery::pkg::apis::meta::v1::O
 use model::Key;
 use state::{Change, View};
 
-/// Maintains the ConfigMap with the time, and reverts changes to it.
+/// Maintains the ConfigMap with the timeout, and reverts changes to it.
 pub(crate) const CONTROLLER: Controller =
     Controller { name: "times-controller", affected, all, reconcile };
 

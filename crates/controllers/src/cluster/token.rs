@@ -1,11 +1,11 @@
-//! Join tokens in kubeadm's form (`abcdef.0123456789abcdef`). They are stored as Secrets of
-//! `kube-system`, and valid for a time and a number of joins, for nodes or for servers. Of a node's
-//! token only the hash is stored; tokens that kubeadm or an earlier release stored in plain count,
-//! too.
+//! Join tokens in kubeadm's format (`abcdef.0123456789abcdef`). They are stored as Secrets in
+//! `kube-system`, and are valid for a limited time and number of joins, for either nodes or
+//! servers. Only the hash of a node token is stored; plaintext tokens stored by kubeadm or an
+//! earlier release are also valid.
 //!
-//! A machine that becomes a server gets the keys of the cluster. So a server's token is stored as a
-//! mark that only servers can compute from it: reading or writing the Secret is not enough to join
-//! as a server.
+//! A host that becomes a server receives the cluster's keys. A server token is therefore stored as
+//! a mark that only servers can compute from it: reading or writing the Secret is not enough to
+//! join as a server.
 
 use std::collections::BTreeMap;
 
@@ -21,64 +21,68 @@ use state::{Command, Expect, Op, Part, View};
 pub(crate) const NAMESPACE: &str = "kube-system";
 /// The field with the remaining number of joins.
 const JOINS_LEFT: &str = "mainstay-joins-left";
-/// The field with the mark of a server's token; of a node's token there is a hash.
+/// The field with the mark of a server token; a node token has a hash instead.
 const SERVER_MARK: &str = "mainstay-server-mark";
 
-/// The role in which a machine joins.
+/// The role in which a host joins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Role {
-    /// The machine runs pods.
+    /// The host runs pods.
     #[default]
     Node,
-    /// The machine holds the log and the cluster's keys.
+    /// The host stores the Raft log and the cluster's keys.
     Server,
 }
 
 impl Role {
-    /// Whether the role is the default role, which is not written.
+    /// Whether this is the default role, which is not serialized.
     pub fn is_node(&self) -> bool {
         *self == Self::Node
     }
 }
 
-/// A token, in the form that people copy.
+/// A token, in the form that users copy.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
     id: String,
     secret: String,
 }
 
-/// The reason why a token is refused.
+/// The reason why a token is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// The text is not a token.
-    #[error("a token looks like abcdef.0123456789abcdef; `mainstay token create` makes one")]
+    #[error(
+        "invalid token: expected the form abcdef.0123456789abcdef; create one with `mainstay token create`"
+    )]
     Malformed,
     /// No such token exists, or its secret differs.
-    #[error("unknown token; `mainstay token create` on a server makes one")]
+    #[error("unknown token; run `mainstay token create` on a server to create one")]
     Unknown,
     /// The token has expired.
-    #[error("the token has expired; `mainstay token create` on a server makes another")]
+    #[error("the token has expired; run `mainstay token create` on a server to create a new one")]
     Expired,
     /// The token has no joins left.
-    #[error("the token was used already; `mainstay token create` on a server makes another")]
+    #[error(
+        "the token has already been used; run `mainstay token create` on a server to create a new one"
+    )]
     Used,
     /// The token is valid, but only for nodes.
     #[error(
-        "this token lets nodes join, and a server gets the cluster's keys: \
-         `mainstay token create --for server` on a server makes one for this machine"
+        "cannot join as a server with a node token, because servers receive the cluster's keys; run `mainstay \
+         token create --for server` on a server to create a server token"
     )]
     ForNodes,
     /// The token is valid, but only for servers.
     #[error(
-        "this token lets a server join; `mainstay token create` on a server makes one for nodes"
+        "cannot join as a node with a server token; run `mainstay token create` on a server to create a node token"
     )]
     ForServers,
 }
 
 impl Token {
-    /// Reads a token.
+    /// Parses a token.
     pub fn parse(text: &str) -> Result<Self, TokenError> {
         let (id, secret) = text.trim().split_once('.').ok_or(TokenError::Malformed)?;
         let plain = |part: &str, length| {
@@ -98,7 +102,7 @@ impl Token {
         Self { id: text[..6].to_owned(), secret: text[6..].to_owned() }
     }
 
-    /// The whole token, in the form that people copy. Every machine that has it can join.
+    /// The whole token, in the form that users copy. Any host that has it can join.
     pub fn reveal(&self) -> String {
         format!("{}.{}", self.id, self.secret)
     }
@@ -152,9 +156,9 @@ fn store(token: &Token, expires: Timestamp, own: &[(&str, &str)]) -> Result<Comm
     Ok(put(Object::of(&secret)?, Expect::Absent))
 }
 
-/// The command that uses one join of a token, for a machine with this role. State refuses the
-/// command when another join used the token at the same moment. `mark` is the mark that servers
-/// compute from the token.
+/// The command that consumes one join of a token, for a host with this role. State rejects the
+/// command when another join used the token concurrently. `mark` is the mark that servers compute
+/// from the token.
 pub fn redeem(
     view: &View,
     token: &Token,
@@ -223,8 +227,8 @@ mod tests {
         assert_eq!(redeem(&state, NOW.plus_seconds(61)), Err(TokenError::Expired));
     }
 
-    /// Must not happen: who reads the Secrets of `kube-system` can join, or an update of the
-    /// servers ends the tokens that people have.
+    /// Reading the Secrets in `kube-system` must not be enough to join, and a server upgrade must
+    /// not invalidate existing tokens.
     #[test]
     fn join_token_is_stored_hashed_and_plaintext_tokens_still_work() {
         let mut state = State::default();
@@ -241,8 +245,8 @@ mod tests {
         }
     }
 
-    /// Must not happen: a machine becomes a server, and so gets the keys of the cluster, with a
-    /// node's token (which may be in images and scripts), or by reading or writing Secrets.
+    /// A host must not become a server, and so receive the cluster's keys, with a node token (which
+    /// may be in images and scripts), or by reading or writing Secrets.
     #[test]
     fn joining_as_a_server_requires_a_server_token() {
         let mut state = State::default();

@@ -1,9 +1,9 @@
 //! Certificates from an ACME server: finds those that are due, and stores them in the cluster.
 //!
-//! In: a View. Out: the orders for Ingresses and Gateways whose certificate is missing or expires
-//! soon, and the commands that store the account, the answers and the certificates.
-//! `server::leader_tasks::acme` talks to the ACME server. Each attempt is stored before it begins,
-//! so that a leader that crashes repeatedly does not order repeatedly.
+//! Input: a View. Output: the orders for Ingresses and Gateways whose certificate is missing or
+//! expires soon, and the commands that store the account, the challenge responses and the
+//! certificates. `server::leader_tasks::acme` talks to the ACME server. Each attempt is stored
+//! before it starts, so that a crash-looping leader does not order repeatedly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kinds::{
-    acme_answers, is_own_ingress,
+    acme_responses, is_own_ingress,
     networking::gateway::{Gateway, GatewayClass, gateway_hosts, is_own_gateway},
     tls_hosts, tls_secret, validity,
 };
@@ -31,8 +31,8 @@ const NAME: &str = "acme";
 /// The Secret of `kube-system` with the account and the attempts.
 const ACCOUNT: &str = "mainstay-acme";
 
-/// The annotation with the hosts of a certificate from here; Secrets without it are never
-/// overwritten.
+/// The annotation with the hosts of a certificate that this module ordered; Secrets without it are
+/// never overwritten.
 const HOSTS: &str = "mainstay.io/acme-hosts";
 
 /// The annotation with the directory of the ACME server that issued a certificate.
@@ -44,20 +44,20 @@ const RENEW_AT: &str = "mainstay.io/acme-renew-at";
 /// The field of the account's Secret with the directory of certificates without [`DIRECTORY`].
 const FIRST_DIRECTORY: &str = "first-directory";
 
-/// The annotations that ask for a certificate, as in cert-manager.
+/// The annotations that request a certificate, as in cert-manager.
 const ISSUERS: [&str; 2] = ["cert-manager.io/cluster-issuer", "cert-manager.io/issuer"];
 const TLS_ACME: &str = "kubernetes.io/tls-acme";
 
-/// The pause after a failure, at first and at most; each failure doubles it. Let's Encrypt allows
-/// five failures of a host in an hour.
+/// The initial and maximum backoff after a failure; each failure doubles it. Let's Encrypt allows
+/// five failures per host per hour.
 const PAUSE_SECONDS: i64 = 900;
 const PAUSE_SECONDS_MAX: i64 = 86_400;
 
-/// The pause after a failure when the request has changed since. It keeps an Ingress that changes
-/// constantly from using up the rate limit of the cluster's account.
+/// The backoff after a failure when the request has changed since. It keeps a constantly changing
+/// Ingress from exhausting the rate limit of the cluster's account.
 const CHANGED_PAUSE_SECONDS: i64 = 60;
 
-/// The longest pause that an ACME server can ask for: Let's Encrypt's limits span a week.
+/// The longest delay that an ACME server can request: Let's Encrypt's limits span a week.
 const RETRY_AFTER_SECONDS_MAX: i64 = 7 * 86_400;
 
 /// A certificate that is due.
@@ -67,14 +67,14 @@ pub struct CertificateOrder {
     pub secret: Key,
     /// The hosts of the certificate.
     pub hosts: BTreeSet<String>,
-    /// The Ingress or Gateway that asks for the certificate.
+    /// The Ingress or Gateway that requests the certificate.
     pub about: Object,
     /// The directory of the ACME server.
     pub directory: String,
 }
 
 impl CertificateOrder {
-    /// Everything that a user may change to correct a failure, or to ask for another attempt.
+    /// Everything that a user can change to fix a failure or to trigger another attempt.
     fn request(&self) -> String {
         let issuers = ISSUERS.map(|name| self.about.annotation(name).unwrap_or_default());
         let parts = [&self.directory, &list(&self.hosts), &issuers.join(",")];
@@ -114,8 +114,8 @@ impl Tries {
 
 /// The certificates to order now, and the time at which the next one is due.
 ///
-/// In a cluster with cert-manager's kinds, cert-manager orders the certificates, and none is due
-/// here.
+/// In a cluster with cert-manager's custom resources, cert-manager orders the certificates, and
+/// none is due here.
 pub fn due(
     view: &View,
     directory: &str,
@@ -138,9 +138,9 @@ pub fn due(
     (due, wake)
 }
 
-/// The time at which a certificate is due: at once if it is missing or from another ACME server,
-/// else after two thirds of its lifetime, or earlier if the server suggests it. `None` for a Secret
-/// that was not written here.
+/// The time at which a certificate is due: immediately if it is missing or from another ACME
+/// server, otherwise after two thirds of its lifetime, or earlier if the server suggests it. `None`
+/// for a Secret that this module did not write.
 fn due_at(view: &View, order: &CertificateOrder) -> Option<Timestamp> {
     let Some(object) = view.object(&order.secret) else { return Some(Timestamp(0)) };
     let hosts = object.annotation(HOSTS)?;
@@ -155,7 +155,7 @@ fn due_at(view: &View, order: &CertificateOrder) -> Option<Timestamp> {
     Some(Timestamp(suggested.map_or(regular, |suggested| suggested.min(regular))))
 }
 
-/// The directory of certificates that do not name theirs: that of the cluster's first account.
+/// The ACME directory for certificates that do not record one: that of the cluster's first account.
 fn first_directory(view: &View) -> Option<String> {
     text(view, FIRST_DIRECTORY).map(str::to_owned).or_else(|| {
         let account: serde_json::Value = serde_json::from_str(account(view)?).ok()?;
@@ -191,7 +191,7 @@ fn list(hosts: &BTreeSet<String>) -> String {
     hosts.iter().map(String::as_str).collect::<Vec<_>>().join(",")
 }
 
-/// All certificates that Ingresses and Gateways ask for, by Secret.
+/// All certificates that Ingresses and Gateways request, by Secret.
 fn wanted(view: &View, directory: &str) -> BTreeMap<Key, CertificateOrder> {
     let mut all = BTreeMap::new();
     let mut add = |about: &Object, host: String, secret: Key| {
@@ -224,7 +224,7 @@ fn wanted(view: &View, directory: &str) -> BTreeMap<Key, CertificateOrder> {
     all
 }
 
-/// Whether an object asks for certificates.
+/// Whether an object requests certificates.
 fn requests_certificates(object: &Object) -> bool {
     let is_issued = ISSUERS.iter().any(|name| object.annotation(name).is_some());
     !object.is_terminating() && (is_issued || object.annotation(TLS_ACME) == Some("true"))
@@ -277,10 +277,11 @@ pub fn begin(view: &View, order: &CertificateOrder, now: Timestamp) -> Vec<Comma
     batch.into_commands()
 }
 
-/// Stores the answers, by token, that the nodes give to the ACME server; an empty map removes them.
+/// Stores the challenge responses, by token, that the nodes serve to the ACME server; an empty map
+/// removes them.
 pub fn answer(view: &View, answers: &BTreeMap<String, String>) -> Vec<Command> {
     let mut batch = Batch::default();
-    put_answers(&mut batch, view, answers);
+    put_challenge_responses(&mut batch, view, answers);
     batch.into_commands()
 }
 
@@ -300,9 +301,12 @@ pub fn finish(view: &View, order: &CertificateOrder, chain: &str, key: &str) -> 
     let mut tries = tries(view);
     tries.remove(&order.secret.to_path());
     put_tries(&mut batch, view, &tries);
-    put_answers(&mut batch, view, &BTreeMap::new());
-    let message =
-        format!("Secret {} has a certificate for {}", order.secret.name, list(&order.hosts));
+    put_challenge_responses(&mut batch, view, &BTreeMap::new());
+    let message = format!(
+        "Secret {} now contains a certificate for {}",
+        order.secret.name,
+        list(&order.hosts)
+    );
     batch.event(&order.about, NAME, "CertificateIssued", message);
     batch.into_commands()
 }
@@ -316,7 +320,7 @@ pub fn fail(
     retry_after: Option<Timestamp>,
 ) -> Vec<Command> {
     let mut batch = Batch::default();
-    put_answers(&mut batch, view, &BTreeMap::new());
+    put_challenge_responses(&mut batch, view, &BTreeMap::new());
     let mut tries = tries(view);
     let next = tries.get_mut(&order.secret.to_path()).map(|own| {
         own.not_before = retry_after;
@@ -325,8 +329,8 @@ pub fn fail(
     if retry_after.is_some() {
         put_tries(&mut batch, view, &tries);
     }
-    let next = next.map(|next| format!("; tried again at {next}")).unwrap_or_default();
-    let message = format!("no certificate for {}: {why}{next}", list(&order.hosts));
+    let next = next.map(|next| format!("; retrying at {next}")).unwrap_or_default();
+    let message = format!("cannot obtain a certificate for {}: {why}{next}", list(&order.hosts));
     batch.warning(&order.about, NAME, "CertificateNotIssued", message);
     batch.into_commands()
 }
@@ -346,8 +350,8 @@ fn put_field(batch: &mut Batch, view: &View, name: &str, text: &str) {
     });
 }
 
-fn put_answers(batch: &mut Batch, view: &View, answers: &BTreeMap<String, String>) {
-    let key = acme_answers();
+fn put_challenge_responses(batch: &mut Batch, view: &View, answers: &BTreeMap<String, String>) {
+    let key = acme_responses();
     match view.object(&key) {
         Some(live) if answers.is_empty() => batch.delete(live),
         None if answers.is_empty() => {}

@@ -1,7 +1,7 @@
-//! The Service `kube-system/kube-dns`, whose endpoints are the name servers of the nodes.
+//! The Service `kube-system/kube-dns`, whose endpoints are the DNS servers on the nodes.
 //!
-//! It gives way to users: it is created only after the first commit, which may claim its name or
-//! its address, and a Service of a user with that name is never changed.
+//! Users take precedence: it is created only after the first commit, which may use its name or its
+//! address, and a user's Service with that name is never changed.
 
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
@@ -18,7 +18,7 @@ use state::{Change, View};
 /// The name of the EndpointSlice; those of other controllers end in a hash.
 const SLICE: &str = "kube-dns-nodes";
 
-/// Most endpoints of a slice. The pods of further nodes use the name servers of these.
+/// Maximum endpoints in a slice. Pods on additional nodes use the DNS servers of these nodes.
 const ENDPOINTS_MAX: usize = 1000;
 
 /// The offset in the range of Services at which Kubernetes' installers put the Service.
@@ -86,13 +86,13 @@ fn admitted(value: Value) -> Option<Object> {
     Some(kinds::admit(value, Strictness::Strict).ok()?.object)
 }
 
-/// The range of the pods of a node that has a name server.
+/// The pod CIDR of a node that has a DNS server.
 fn pod_range(node: &Node) -> Option<Cidr> {
     node.spec.as_ref().filter(|_| state::has_agent(node))?.pod_cidr.as_ref()?.parse().ok()
 }
 
 /// One endpoint for each node, which the node's own pods use. It is always ready, because a node
-/// that has lost the servers still answers its pods.
+/// that has lost contact with the servers still responds to its pods.
 fn endpoints(view: &View) -> Vec<Value> {
     let Some(config) = view.config() else { return Vec::new() };
     let pods = Cidr::around(config.pod_base, config.pod_prefix);

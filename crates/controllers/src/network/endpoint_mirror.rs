@@ -26,7 +26,7 @@ const OWN_ANNOTATIONS: [&str; 3] = [
     LAST_APPLIED,
     "endpoints.kubernetes.io/over-capacity",
 ];
-/// Most addresses of one subset that are copied, as in Kubernetes.
+/// Maximum addresses copied from one subset, as in Kubernetes.
 const ADDRESSES_MAX: usize = 1000;
 
 /// Its objects are the Endpoints.
@@ -113,7 +113,12 @@ fn wanted(endpoints: &Endpoints) -> EndpointGroups {
 fn ports(subset: &EndpointSubset) -> Vec<Port> {
     let port = |port: &k8s_openapi::api::core::v1::EndpointPort| {
         let name = port.name.clone().unwrap_or_default();
-        (Some(name), Some(port.port), port.protocol.clone(), port.app_protocol.clone())
+        Port {
+            name: Some(name),
+            number: Some(port.port),
+            protocol: port.protocol.clone(),
+            app_protocol: port.app_protocol.clone(),
+        }
     };
     let mut ports: Vec<Port> = subset.ports.iter().flatten().map(port).collect();
     ports.sort();

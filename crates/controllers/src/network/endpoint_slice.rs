@@ -202,13 +202,19 @@ fn hints(spec: &ServiceSpec, node: Option<&str>, zone: Option<&str>) -> Option<E
     has_any.then_some(EndpointHints { for_nodes, for_zones })
 }
 
-/// The Service's ports as numbers of this pod, without named target ports that the pod lacks.
+/// The Service's ports resolved for this pod, omitting named target ports that the pod does not
+/// have.
 fn ports(spec: &ServiceSpec, pod: &Pod) -> Vec<Port> {
     let resolved = |port: &ServicePort| {
         let number = target(port, pod)?;
         let protocol = port.protocol.clone().unwrap_or_else(|| "TCP".to_owned());
         let name = port.name.clone().unwrap_or_default();
-        Some((Some(name), Some(number), Some(protocol), port.app_protocol.clone()))
+        Some(Port {
+            name: Some(name),
+            number: Some(number),
+            protocol: Some(protocol),
+            app_protocol: port.app_protocol.clone(),
+        })
     };
     spec.ports.iter().flatten().filter_map(resolved).collect()
 }

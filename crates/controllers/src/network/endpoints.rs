@@ -22,9 +22,10 @@ use super::{
 };
 use crate::workloads::owners;
 
-/// Most addresses of one Endpoints object, as in Kubernetes: each change writes the whole object.
+/// Maximum addresses in one Endpoints object, as in Kubernetes: each change writes the whole
+/// object.
 const ADDRESSES_MAX: usize = 1000;
-/// The annotation of an object that lacks some of the addresses.
+/// The annotation of an object whose addresses were truncated.
 const OVER_CAPACITY: (&str, &str) = ("endpoints.kubernetes.io/over-capacity", "truncated");
 const MANAGER: (&str, &str) = ("endpoints.kubernetes.io/managed-by", "endpoint-controller");
 
@@ -171,7 +172,7 @@ fn addresses(endpoints: Vec<Endpoint>) -> Vec<EndpointAddress> {
     all
 }
 
-fn port((name, number, protocol, app_protocol): Port) -> EndpointPort {
+fn port(Port { name, number, protocol, app_protocol }: Port) -> EndpointPort {
     EndpointPort {
         name: name.filter(|n| !n.is_empty()),
         port: number.unwrap_or_default(),

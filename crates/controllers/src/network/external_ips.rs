@@ -1,10 +1,10 @@
 //! Decides which `externalIPs` of Services take effect.
 //!
-//! Whoever may write a Service may name any address, and nodes would send its traffic to that
-//! Service. An address is refused where it would take traffic from the cluster or from another
-//! namespace. The controller records the decision in a condition, from which the next decision
-//! knows who holds an address. Agents get each Service without its refused addresses
-//! ([`for_agents`]), so none is programmed even before the condition is written.
+//! Any user who can write a Service can specify any address, and nodes would send its traffic to
+//! that Service. An address is rejected where it would take traffic from the cluster or from
+//! another namespace. The controller records the decision in a condition, from which the next
+//! decision learns which Service holds an address. Agents receive each Service without its rejected
+//! addresses ([`for_agents`]), so none is programmed even before the condition is written.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,9 +28,9 @@ use super::{gateway_address, reserved};
 const NAME: &str = "external-ip-controller";
 /// The condition with the addresses that take effect, and the reasons for the others.
 const ACCEPTED: &str = "ExternalIPsAccepted";
-/// Most addresses times ports of one Service; each pair is a rule on every node.
+/// Maximum address and port combinations of one Service; each one is a rule on every node.
 const PAIRS_MAX: usize = 10_000;
-/// Most reasons in one condition.
+/// Maximum reasons in one condition.
 const REASONS_MAX: usize = 5;
 
 /// Maintains the condition of every Service with `externalIPs`.
@@ -83,12 +83,12 @@ fn api_slice() -> Key {
     Key::of::<EndpointSlice>("default", "kubernetes")
 }
 
-/// Who has which address and port.
+/// The holder of each address and port.
 struct Holders<'a> {
     view: &'a View,
     /// The addresses of nodes and servers.
     machines: BTreeSet<IpAddr>,
-    /// The TCP ports of the machines' own programs.
+    /// The TCP ports of the hosts' own processes.
     programs: BTreeMap<i32, &'static str>,
     /// The LoadBalancers at each address, with their ports.
     balancers: BTreeMap<IpAddr, Vec<(&'a Key, BTreeSet<Port<'a>>)>>,
@@ -101,7 +101,7 @@ struct Holders<'a> {
 impl<'a> Holders<'a> {
     fn of(view: &'a View) -> Self {
         let mut machines = BTreeSet::new();
-        let mut programs = BTreeMap::from([(reserved::SSH, "the machine's SSH")]);
+        let mut programs = BTreeMap::from([(reserved::SSH, "the host's SSH server")]);
         for (addresses, agent) in view.list::<Node>(None).map(|(_, node)| machine(node)) {
             machines.extend(addresses);
             programs.extend(agent.map(|port| (port, "the agent")));
@@ -127,7 +127,7 @@ impl<'a> Holders<'a> {
         }
     }
 
-    /// Gives a Service the addresses and ports that its condition names and that it still wants.
+    /// Gives a Service the addresses and ports that its condition lists and that it still requests.
     fn keep(&mut self, key: &'a Key, service: &'a Service) {
         let message = recorded(service).and_then(|c| c.message.split(';').next());
         let held: BTreeSet<&str> = message.unwrap_or_default().split([' ', ',']).collect();
@@ -144,9 +144,10 @@ impl<'a> Holders<'a> {
         let mut verdict = Verdict::default();
         for text in external_ips(service) {
             let Some(ip) = address(text) else { continue };
-            let of_namespace = || self.namespace_refusal(&key.namespace, ip);
-            let of_ports = || ports(service).find_map(|port| self.port_refusal(key, ip, port));
-            if let Some(reason) = self.address_refusal(ip).or_else(of_namespace).or_else(of_ports) {
+            let of_namespace = || self.namespace_rejection(&key.namespace, ip);
+            let of_ports = || ports(service).find_map(|port| self.port_rejection(key, ip, port));
+            if let Some(reason) = self.address_rejection(ip).or_else(of_namespace).or_else(of_ports)
+            {
                 verdict.reasons.push(reason);
                 continue;
             }
@@ -158,38 +159,39 @@ impl<'a> Holders<'a> {
         verdict
     }
 
-    /// The cluster cannot know all machines that it depends on, such as its Git host, so an
-    /// administrator lists what a namespace may have. An invalid entry allows nothing.
-    fn namespace_refusal(&self, namespace: &str, ip: IpAddr) -> Option<String> {
+    /// The cluster cannot know all hosts that it depends on, such as its Git host, so an
+    /// administrator lists the addresses that a namespace is allowed to use. An invalid entry
+    /// allows nothing.
+    fn namespace_rejection(&self, namespace: &str, ip: IpAddr) -> Option<String> {
         let object = self.view.object(&Key::of::<Namespace>("", namespace))?;
         let ranges = object.annotation(ALLOWED_EXTERNAL_IPS)?.split(',');
         let mut ranges = ranges.filter_map(|text| Network::parse(text.trim()));
         (!ranges.any(|range| range.contains(ip))).then(|| {
-            format!("{ip} is not in the annotation {ALLOWED_EXTERNAL_IPS} of the Namespace")
+            format!("{ip} is not allowed by the Namespace's {ALLOWED_EXTERNAL_IPS} annotation")
         })
     }
 
-    fn address_refusal(&self, ip: IpAddr) -> Option<String> {
+    fn address_rejection(&self, ip: IpAddr) -> Option<String> {
         if ip.is_loopback() || ip.is_unspecified() {
-            return Some(format!("{ip} is a local address of every machine"));
+            return Some(format!("{ip} is a loopback or unspecified address"));
         }
         if let Some(gateway) = self.gateways.get(&ip) {
-            return Some(format!("{ip} belongs to {gateway}"));
+            return Some(format!("{ip} is in use by {gateway}"));
         }
         let config = self.view.config()?;
         if config.is_service_address(ip) {
-            return Some(format!("{ip} is in the range of cluster IPs"));
+            return Some(format!("{ip} is in the Service CIDR"));
         }
         let is_of_pods = match ip {
             IpAddr::V4(ip) => Cidr::around(config.pod_base, config.pod_prefix).contains(ip),
             IpAddr::V6(ip) => config.ipv6.is_some_and(|ranges| ranges.pods.contains(ip)),
         };
-        is_of_pods.then(|| format!("{ip} is in the range of pods"))
+        is_of_pods.then(|| format!("{ip} is in the pod CIDR"))
     }
 
     /// Namespaces share the address of a machine port by port; the address of a LoadBalancer from a
     /// pool belongs to its namespace alone.
-    fn port_refusal(&self, key: &Key, ip: IpAddr, port: Port<'a>) -> Option<String> {
+    fn port_rejection(&self, key: &Key, ip: IpAddr, port: Port<'a>) -> Option<String> {
         let is_machine = self.machines.contains(&ip);
         let is_foreign = |other: &Key| other.namespace != key.namespace;
         let program = self.programs.get(&port.0).filter(|_| port.1 == "TCP");
@@ -201,7 +203,7 @@ impl<'a> Holders<'a> {
         let external = self.external.get(&(ip, port)).filter(|other| is_foreign(other));
         let service = balancer.map(|(other, _)| other).or(external).map(ToString::to_string);
         let holder = of_machine.filter(|_| is_machine).or(service)?;
-        Some(format!("port {} of {ip} belongs to {holder}", port_text(port)))
+        Some(format!("port {} on {ip} is in use by {holder}", port_text(port)))
     }
 }
 
@@ -209,15 +211,15 @@ fn port_text(port: Port<'_>) -> String {
     format!("{}/{}", port.0, port.1)
 }
 
-/// The decision for every Service with `externalIPs`. Who has an address keeps it, and of those
-/// that wait the oldest is next.
+/// The decision for every Service with `externalIPs`. A Service that has an address keeps it, and
+/// the oldest waiting Service is next.
 fn verdicts(view: &View) -> BTreeMap<&Key, Verdict> {
     let services = view.list::<Service>(None).filter(|(_, s)| !external_ips(s).is_empty());
     let fits = |(_, s): &(&Object, &Service)| external_ips(s).len() * ports(s).count() <= PAIRS_MAX;
     let (mut fitting, large): (Vec<_>, Vec<_>) = services.partition(fits);
     let refuse = || Verdict {
         accepted: vec![],
-        reasons: vec![format!("addresses times ports are more than {PAIRS_MAX}")],
+        reasons: vec![format!("the number of address and port combinations exceeds {PAIRS_MAX}")],
     };
     let mut all: BTreeMap<_, _> = large.iter().map(|(o, _)| (o.key(), refuse())).collect();
     if !fitting.is_empty() {
@@ -242,7 +244,7 @@ impl Verdict {
     }
 }
 
-/// Removes the refused addresses from the Services among objects that an agent gets.
+/// Removes the rejected addresses from the Services that are sent to an agent.
 pub(crate) fn for_agents(view: &View, objects: &mut Vec<Object>) {
     let has_some = |o: &Object| o.view::<Service>().is_some_and(|s| !external_ips(s).is_empty());
     if !objects.iter().any(has_some) {
@@ -286,8 +288,8 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if matters { all(view) } else { BTreeSet::new() }
 }
 
-/// Updates the conditions that differ from the decision. Those that do not fit in one step follow
-/// in the next, which the written conditions cause.
+/// Updates the conditions that differ from the decision. Those that do not fit in one step are
+/// updated in the next, which the written conditions trigger.
 fn reconcile(view: &View, _: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut verdicts = verdicts(view);
     let mut batch = Batch::default();

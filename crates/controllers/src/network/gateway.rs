@@ -28,8 +28,8 @@ const CLASS: &str = "mainstay";
 
 const NAME: &str = "gateway-controller";
 
-/// Most objects whose status one step writes; the next step writes further ones. This limits the
-/// size of one log entry.
+/// Maximum objects whose status one step writes; the next step continues. This limits the size of
+/// one log entry.
 const STATUS_MAX: usize = 100;
 
 /// Maintains the class, and the status of the Gateways of this class and of their routes.
@@ -110,7 +110,9 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
             "apiVersion": "gateway.networking.k8s.io/v1", "kind": "GatewayClass",
             "metadata": { "name": CLASS }, "spec": { "controllerName": GATEWAY_CONTROLLER },
         });
-        batch.put_new(Object::from_value(&class).unwrap_or_else(|e| panic!("the class: {e}")));
+        batch.put_new(
+            Object::from_value(&class).unwrap_or_else(|e| panic!("invalid GatewayClass: {e}")),
+        );
     }
     let classes = objects_of::<GatewayClass>(view).into_iter();
     let classes = classes.filter(|class| class.view().is_some_and(is_own_gateway_class));

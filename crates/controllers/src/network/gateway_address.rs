@@ -1,8 +1,8 @@
 //! Gives Gateways dedicated addresses from the cluster's pool.
 //!
-//! At the addresses of nodes, Gateways with the same port and host cannot be told apart. Each of
-//! them therefore gets an address of the pool, as does a Gateway that asks for one. A Gateway keeps
-//! its address until it is deleted or asks for another, because DNS records point at it.
+//! On node addresses, Gateways with the same port and host cannot be distinguished. Each of them
+//! therefore gets an address from the pool, as does a Gateway that requests one. A Gateway keeps
+//! its address until it is deleted or requests another, because DNS records point at it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -50,7 +50,7 @@ pub(super) fn assign<'a>(
             None => waiting.push(state),
         }
     }
-    // Requests for an address come before Gateways that take any.
+    // Gateways that request a specific address come before those that accept any.
     waiting.sort_by_key(|state| !names_addresses(state.gateway));
     for state in waiting {
         let (key, requests) = (state.object.key(), requests(state));
@@ -59,7 +59,7 @@ pub(super) fn assign<'a>(
             requests.iter().copied().find(take).ok_or_else(|| Fault {
                 reason: ADDRESS_TAKEN,
                 message: format!(
-                    "{first} belongs to a Service or another Gateway: name a free one"
+                    "{first} is in use by a Service or another Gateway; specify a free address"
                 ),
             })
         } else if let Some(overlap) = overlap(gateways, state) {
@@ -96,11 +96,11 @@ fn shared(gateway: &Gateway, overlap: &Overlap<'_>) -> Fault {
     let remedy = if names_addresses(gateway) {
         "remove spec.addresses"
     } else {
-        "add addresses to loadBalancer.pool of the servers"
+        "add addresses to loadBalancer.pool in the server configuration"
     };
     let message = format!(
-        "Gateway {}/{} has the same host on port {port}, so each serves the routes of both: give \
-         them different hostnames, or {remedy}",
+        "Gateway {}/{} has the same hostname on port {port}, so each serves the routes of both; give them \
+         different hostnames, or {remedy}",
         other.namespace, other.name
     );
     Fault { reason: "AddressShared", message }

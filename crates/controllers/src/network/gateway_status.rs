@@ -44,7 +44,7 @@ const FEATURES: [&str; 29] = [
     "ReferenceGrant",
 ];
 
-/// Most addresses in the status of a Gateway; its definition allows no more.
+/// Maximum addresses in the status of a Gateway, as limited by its CRD.
 const ADDRESSES_MAX: usize = 16;
 
 /// The input of all conditions of one object: its generation, the time, and its old status.
@@ -89,7 +89,7 @@ fn unless<'a>(kind: &'a str, fault: Option<&'a Fault>) -> Condition<'a> {
 }
 
 pub(super) fn class_status(author: &Author) -> Value {
-    let accepted = ("Accepted", true, "Accepted", "every node that answers for Ingresses answers");
+    let accepted = ("Accepted", true, "Accepted", "served by every node that serves Ingresses");
     json!({
         "conditions": author.conditions(&author.status["conditions"], &[accepted]),
         "supportedFeatures": FEATURES.iter().map(|name| json!({ "name": name })).collect::<Value>(),
@@ -136,23 +136,25 @@ pub(super) fn gateway_status<'a>(
     let listeners = state.listeners.iter().zip(attached).map(listener).collect::<Value>();
     let open = state.listeners.iter().filter(|listener| listener.is_open()).count();
     let is_whole = open == state.listeners.len();
-    let missing = "some listeners take no requests: see their conditions";
+    let missing = "some listeners are not accepting requests; see their conditions";
     let accepted = match (open, is_whole) {
         (_, true) => ("Accepted", true, "Accepted", ""),
         (open, _) => ("Accepted", open > 0, "ListenersNotValid", missing),
     };
     let programmed = match (open, usable.is_empty() || addresses.is_empty(), wanted.is_empty()) {
-        (0, ..) => ("Programmed", false, "Invalid", "no listener takes requests"),
-        (_, true, true) => ("Programmed", false, "AddressNotAssigned", "no node answers for it"),
+        (0, ..) => ("Programmed", false, "Invalid", "no listener is accepting requests"),
+        (_, true, true) => {
+            ("Programmed", false, "AddressNotAssigned", "no node is serving this Gateway")
+        }
         (_, true, false) => {
-            let text = "none of spec.addresses can be used: leave them out, or name an address \
-                        of a node or a free one of loadBalancer.pool";
+            let text = "no address in spec.addresses is usable; remove them, or specify a node address or a free address \
+                 from loadBalancer.pool";
             ("Programmed", false, "AddressNotUsable", text)
         }
         (..) => ("Programmed", true, "Programmed", ""),
     };
     let dedicated = dedicated.map(|assignment| match assignment {
-        Ok(_) => (DEDICATED_ADDRESS, true, "Assigned", "the address serves only this Gateway"),
+        Ok(_) => (DEDICATED_ADDRESS, true, "Assigned", "the address is dedicated to this Gateway"),
         Err(fault) => unless(DEDICATED_ADDRESS, Some(fault)),
     });
     let conditions: Vec<_> = [accepted, programmed].into_iter().chain(dedicated).collect();
@@ -169,7 +171,12 @@ fn of_listener<'a>(listener: &'a ListenerState<'_>) -> [Condition<'a>; 4] {
     };
     let programmed = match listener.is_open() {
         true => ("Programmed", true, "Programmed", ""),
-        false => ("Programmed", false, "Invalid", "it takes no requests: see its other conditions"),
+        false => (
+            "Programmed",
+            false,
+            "Invalid",
+            "the listener is not accepting requests; see its other conditions",
+        ),
     };
     let accepted = unless("Accepted", listener.refusal.as_ref());
     [accepted, conflict, unless("ResolvedRefs", listener.reference_fault.as_ref()), programmed]

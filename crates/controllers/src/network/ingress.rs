@@ -15,11 +15,11 @@ use kinds::{INGRESS_CONDITION, TlsFault, is_own_ingress, tls_hosts, tls_secret, 
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, View};
 
-/// Most addresses in the status of an Ingress: the whole status is written at each change, and a
+/// Maximum addresses in the status of an Ingress: the whole status is written on each change, and a
 /// client tries only a few addresses.
 const ADDRESSES_MAX: usize = 16;
 
-/// Most faulty certificates in the status of an Ingress.
+/// Maximum unusable certificates in the status of an Ingress.
 const FAULTS_MAX: usize = 4;
 
 const NAME: &str = "ingress-controller";

@@ -28,7 +28,7 @@ use super::{endpoint_slice, gateway_address, reserved, reserved::SSH, slices::SE
 const NAME: &str = "service-controller";
 /// The condition with the reason why a Service has no address.
 const READY: &str = "LoadBalancerReady";
-/// The condition of a Service that has another address than the one that it asks for.
+/// The condition of a Service that has a different address from the one it requested.
 const REQUESTED: &str = "LoadBalancerIPAssigned";
 /// Kubernetes' label for nodes that accept no traffic from outside.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
@@ -72,7 +72,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     BTreeSet::new()
 }
 
-/// Whether a Service has addresses of this kind, or wants them.
+/// Whether a Service has or requests load balancer addresses.
 fn concerns(service: &Service) -> bool {
     is_balanced(service) || !addresses(service).is_empty()
 }
@@ -81,7 +81,7 @@ fn is_balanced(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| spec.type_.as_deref() == Some("LoadBalancer"))
 }
 
-/// Whether this controller assigns the addresses, and not another program.
+/// Whether this controller assigns the addresses, rather than another controller.
 fn is_ours(service: &Service) -> bool {
     let class = service.spec.as_ref().and_then(|spec| spec.load_balancer_class.as_deref());
     is_balanced(service) && class.is_none()
@@ -150,7 +150,7 @@ struct Refusal {
 
 /// The holders of ports, by address, port and protocol; the address `None` means all nodes.
 #[derive(Default)]
-struct Books {
+struct PortAllocations {
     taken: BTreeMap<(Option<IpAddr>, i32, String), String>,
     /// The addresses of the pool that Services have.
     used: BTreeSet<IpAddr>,
@@ -158,13 +158,13 @@ struct Books {
     gateways: BTreeMap<IpAddr, String>,
 }
 
-impl Books {
+impl PortAllocations {
     /// Reserves the ports of agents, the API and SSH on the nodes.
     fn new(sites: &[Site], servers: &[std::net::SocketAddr]) -> Self {
         let mut books = Self::default();
         let agents = sites.iter().filter_map(|site| site.agent).map(|port| (port, "the agent"));
         let api = servers.iter().map(|server| (i32::from(server.port()), "the API"));
-        for (port, who) in agents.chain(api).chain([(SSH, "the machine's SSH")]) {
+        for (port, who) in agents.chain(api).chain([(SSH, "the host's SSH server")]) {
             books.taken.insert((None, port, "TCP".to_owned()), who.to_owned());
         }
         books
@@ -181,7 +181,7 @@ impl Books {
         for (port, protocol) in ports(spec) {
             let gateway = address.and_then(|address| self.gateways.get(&address));
             if let Some(holder) = gateway.or(self.taken.get(&(address, port, protocol.clone()))) {
-                let message = format!("port {port}/{protocol} of {place} belongs to {holder}");
+                let message = format!("port {port}/{protocol} on {place} is in use by {holder}");
                 return Err(Refusal { reason: "PortTaken", message });
             }
         }
@@ -192,8 +192,8 @@ impl Books {
         Ok(())
     }
 
-    /// An address of the pool: the one that the Service asks for or has, or a free one. The
-    /// Service's name decides where the search begins, so that a re-created cluster has the same
+    /// An address from the pool: the one that the Service requests or has, or a free one. The
+    /// Service's name determines where the search starts, so that a recreated cluster has the same
     /// addresses.
     fn take_from_pool(
         &mut self,
@@ -210,7 +210,7 @@ impl Books {
                 let known = text.parse().ok().filter(|ip| pool.contains(*ip));
                 known.map(IpAddr::V4).ok_or_else(|| Refusal {
                     reason: "AddressNotInPool",
-                    message: format!("{text} is not an address of the cluster's pool"),
+                    message: format!("{text} is not in the cluster's address pool"),
                 })?
             }
             None => {
@@ -223,7 +223,7 @@ impl Books {
                     all.filter(|ip| !self.used.contains(ip) && !self.gateways.contains_key(ip));
                 free.next().ok_or_else(|| Refusal {
                     reason: "PoolExhausted",
-                    message: "every address of the cluster's pool belongs to a Service".to_owned(),
+                    message: "all addresses in the cluster's pool are in use".to_owned(),
                 })?
             }
         };
@@ -231,20 +231,20 @@ impl Books {
     }
 }
 
-/// The addresses or the refusal of each Service. All Services are planned together, because each
-/// port has one holder.
+/// The addresses of each Service, or the reason why it has none. All Services are reconciled
+/// together, because each port has one holder.
 fn assigned_addresses(
     view: &View,
     inputs: &Inputs<'_>,
 ) -> BTreeMap<Key, Result<BTreeSet<IpAddr>, Refusal>> {
     let sites = sites(view);
-    let mut books = Books::new(&sites, inputs.servers);
+    let mut books = PortAllocations::new(&sites, inputs.servers);
     let gateways = gateway_address::holders(view).into_iter();
     books.gateways = gateways.map(|(address, key)| (address, key.to_string())).collect();
     let ours = view.list::<Service>(None).filter(|(o, s)| is_ours(s) && !o.is_terminating());
     let mut ours: Vec<(&Object, &Service)> = ours.collect();
     let age = |object: &Object| object.meta().creation_timestamp.as_ref().map(Timestamp::from);
-    // A Service that asks for another address comes after the one that has this address.
+    // A Service that requests a different address comes after the one that has that address.
     let moves = |service: &Service| {
         let wanted = requested_of_pool(service, inputs.pool).and_then(|text| text.parse().ok());
         let own = addresses(service);
@@ -273,19 +273,19 @@ pub(super) fn taken_addresses(view: &View, inputs: &Inputs<'_>) -> BTreeSet<IpAd
     planned.chain(present).chain(sites(view).into_iter().flat_map(|site| site.addresses)).collect()
 }
 
-/// The first address that a Service asks for and that the pool has.
+/// The first address requested by a Service that is in the pool.
 fn requested_of_pool<'a>(service: &'a Service, pool: &Pool) -> Option<&'a str> {
     let mut all = requested_addresses(service).into_iter();
     all.find(|text| text.parse().is_ok_and(|ip| pool.contains(ip)))
 }
 
-/// The reason why a Service has none of the addresses that it asks for.
+/// The reason why a Service has none of the addresses that it requests.
 fn unmet_request(service: &Service, assigned: &BTreeSet<IpAddr>) -> Option<Refusal> {
     let requested = requested_addresses(service);
     let is_met = requested.iter().any(|text| text.parse().is_ok_and(|ip| assigned.contains(&ip)));
     let first = requested.first().filter(|_| !is_met)?;
     let message = format!(
-        "{first:.64} is not in loadBalancer.pool of the servers, so the Service has another address"
+        "{first:.64} is not in the servers' loadBalancer.pool, so the Service was assigned a different address"
     );
     Some(Refusal { reason: "AddressNotInPool", message })
 }
@@ -293,7 +293,7 @@ fn unmet_request(service: &Service, assigned: &BTreeSet<IpAddr>) -> Option<Refus
 fn check_reserved(view: &View, key: &Key, spec: &ServiceSpec) -> Result<(), Refusal> {
     for (port, protocol) in ports(spec) {
         if let Some(holder) = reserved::holder(view, &key.namespace, port) {
-            let message = format!("port {port}/{protocol} of the nodes belongs to {holder}");
+            let message = format!("port {port}/{protocol} on the nodes is in use by {holder}");
             return Err(Refusal { reason: "PortTaken", message });
         }
     }
@@ -323,7 +323,7 @@ fn of_nodes(
     let found = if chosen.is_empty() { all } else { chosen };
     let found = if found.is_empty() { addresses(service) } else { found };
     if found.is_empty() {
-        let message = "no node is ready to answer".to_owned();
+        let message = "no node is ready to receive traffic".to_owned();
         return Err(Refusal { reason: "NoReadyNode", message });
     }
     Ok(found)
@@ -386,7 +386,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
         // The Service had another type before.
         status.load_balancer.get_or_insert_default().ingress = None;
     } else {
-        // Another program assigns the addresses.
+        // Another controller assigns the addresses.
         return ReconcileResult::default();
     }
     status.conditions = Some(conditions).filter(|all| !all.is_empty());
@@ -441,7 +441,7 @@ pub fn clashes(view: &View, wanted: &[DesiredObject], deletes: &[Key]) -> Vec<Pr
     let stays = stays.filter(|(_, service)| !addresses(service).is_empty());
     let first: Vec<&Key> = stays.map(|(object, _)| object.key()).collect();
     let new = wanted.iter().map(|d| d.object.key()).filter(|key| !first.contains(key));
-    let mut books = Books::new(&sites(view), &[]);
+    let mut books = PortAllocations::new(&sites(view), &[]);
     let mut problems = Vec::new();
     for key in first.iter().copied().chain(new) {
         let desired = of_commit(key);
@@ -456,7 +456,7 @@ pub fn clashes(view: &View, wanted: &[DesiredObject], deletes: &[Key]) -> Vec<Pr
             line: desired.origin.line,
             field: "spec.ports".into(),
             message: format!(
-                "{}: {key} gets no address unless the cluster has a pool of them",
+                "{}: {key} will not get an address unless the cluster has an address pool",
                 refusal.message
             ),
         });

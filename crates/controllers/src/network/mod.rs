@@ -2,8 +2,8 @@
 //! Ingresses and Gateways.
 //!
 //! Controllers write EndpointSlices and Endpoints from Services and pods, and the status of
-//! Ingresses, Gateways and their routes from Nodes. Never here: the rules, names and routes on a
-//! node, which belong to `node`.
+//! Ingresses, Gateways and their routes from Nodes. The rules, DNS and routes on a node belong to
+//! the agent.
 
 pub mod acme;
 pub(super) mod api_service;

@@ -59,7 +59,7 @@ fn is_ready(range: &ServiceCIDR) -> bool {
 fn in_use(inputs: &Inputs<'_>) -> Condition {
     Condition {
         last_transition_time: inputs.now.to_time(),
-        message: "Services get their addresses from this range".to_owned(),
+        message: "Service IPs are allocated from this range".to_owned(),
         observed_generation: None,
         reason: "InUse".to_owned(),
         status: "True".to_owned(),

@@ -11,18 +11,24 @@ use k8s_openapi::{
 use model::{Key, Labels, Object};
 use state::View;
 
-/// Most endpoints of one slice, the default of Kubernetes.
+/// Maximum endpoints in one slice, the Kubernetes default.
 const ENDPOINTS_MAX: usize = 100;
-/// Most slices that one step writes; the next step writes further ones. 12 full slices have about
-/// 500 kB, half of a log entry.
+/// Maximum slices that one step writes; the next step continues. 12 full slices take about 500 kB,
+/// half of a log entry.
 const WRITES_MAX: usize = 12;
 /// The label with the name of a slice's Service.
 pub(super) const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 /// The label with the name of a slice's controller.
 pub(super) const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 
-/// A port of a slice: name, number, protocol, application protocol.
-pub(super) type Port = (Option<String>, Option<i32>, Option<String>, Option<String>);
+/// A port of a slice. Ports sort by these fields, in this order.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Port {
+    pub(super) name: Option<String>,
+    pub(super) number: Option<i32>,
+    pub(super) protocol: Option<String>,
+    pub(super) app_protocol: Option<String>,
+}
 
 pub(super) type Annotations = BTreeMap<String, String>;
 
@@ -33,7 +39,7 @@ pub(super) struct Slices<'a> {
     labels: Labels,
     annotations: Option<Annotations>,
     identity: fn(&Endpoint) -> &str,
-    /// Stored slices whose ports were not asked for yet.
+    /// Stored slices whose ports have not been requested yet.
     stored: Vec<(&'a Object, &'a EndpointSlice)>,
     created: usize,
     written: usize,
@@ -147,9 +153,9 @@ impl<'a> Slices<'a> {
         let kind = Key::of::<EndpointSlice>(&owner.namespace, "");
         let name = fresh_name(self.view, &kind, self.owner, &prefix, self.created);
         self.created += 1;
-        let port = |(name, port, protocol, app_protocol): &Port| EndpointPort {
+        let port = |Port { name, number, protocol, app_protocol }: &Port| EndpointPort {
             name: name.clone(),
-            port: *port,
+            port: *number,
             protocol: protocol.clone(),
             app_protocol: app_protocol.clone(),
         };
@@ -187,6 +193,11 @@ struct SliceUpdate<'a> {
 
 fn same_ports(slice: &EndpointSlice, ports: &[Port]) -> bool {
     let own = slice.ports.iter().flatten();
-    let own = own.map(|p| (p.name.clone(), p.port, p.protocol.clone(), p.app_protocol.clone()));
+    let own = own.map(|p| Port {
+        name: p.name.clone(),
+        number: p.port,
+        protocol: p.protocol.clone(),
+        app_protocol: p.app_protocol.clone(),
+    });
     own.eq(ports.iter().cloned())
 }

@@ -1,8 +1,8 @@
-//! The nodes on which the pods of a commit would run if it were admitted now: places each
-//! workload's new pods on the present nodes, without the pods that the commit removes.
+//! The nodes on which the pods of a commit would run if it were applied now: places each workload's
+//! new pods on the current nodes, without the pods that the commit removes.
 //!
 //! The forecast describes the end of the rollout. An update that removes no old pod before a new
-//! one is ready must also fit its first pod beside the old ones.
+//! one is ready must also fit its first pod alongside the old ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ use crate::{
     },
 };
 
-/// Most new pods that are placed for one forecast, because each placement checks all nodes; further
+/// Maximum new pods placed in one forecast, because each placement checks all nodes; additional
 /// pods are only counted.
 const PODS_MAX: usize = 1000;
 
@@ -54,9 +54,9 @@ pub struct Forecast {
     pub ended: BTreeSet<Key>,
     /// The pods among `ended` that would be deleted with their workload.
     pub deleted: BTreeSet<Key>,
-    /// The claims that StatefulSets would create with new, empty volumes.
+    /// The PVCs that StatefulSets would create with new, empty volumes.
     pub empty_claims: BTreeSet<Key>,
-    /// The claims of deleted StatefulSets that would stay with their data.
+    /// The PVCs of deleted StatefulSets that would be retained with their data.
     pub retained_claims: BTreeSet<Key>,
 }
 
@@ -69,7 +69,7 @@ struct Turnover {
     pod: Pod,
     /// The node of each new pod, for workloads that choose the nodes.
     nodes: Vec<String>,
-    /// The number of each new pod of a StatefulSet.
+    /// The ordinal of each new pod of a StatefulSet.
     ordinals: Vec<i32>,
     replaced: Vec<Key>,
     surplus: Vec<Key>,
@@ -118,9 +118,10 @@ struct Trial<'a> {
 
 /// The reason why a pod would not run.
 enum Obstacle {
-    /// The pod is refused, or fits on no node.
+    /// The pod is rejected, or fits on no node.
     Pod(String),
-    /// The pod fits only when old pods are gone, which wait for it: no pod is ever replaced.
+    /// The pod fits only after old pods are removed, but they wait for it, so no pod is ever
+    /// replaced.
     Update(String),
 }
 
@@ -140,7 +141,7 @@ impl Trial<'_> {
             }
         }
         if turnover.new > count {
-            let why = format!("not looked at: a forecast places {PODS_MAX} pods at most");
+            let why = format!("not evaluated: a forecast schedules at most {PODS_MAX} pods");
             self.unplaced(key, why, turnover.new - count);
         }
     }
@@ -161,15 +162,16 @@ impl Trial<'_> {
             self.assume_old_pods(turnover);
             let beside_old = self.node_for(&pod);
             self.cluster.take_back(kept);
-            beside_old
-                .map_err(|why| Obstacle::Update(format!("{why} The update stalls: {advice}")))?;
+            beside_old.map_err(|why| {
+                Obstacle::Update(format!("{why} The update would stall: {advice}"))
+            })?;
         }
         self.cluster.assume(&pod, &node);
         self.storage.assume(&pod, &node);
         Ok(node)
     }
 
-    /// Creates a new pod and its claims, as their controllers would.
+    /// Creates a new pod and its PVCs, as their controllers would.
     fn create(&mut self, turnover: &Turnover, number: usize) -> Result<Object, Refusal> {
         let mut pod = named(&turnover.pod, number);
         if let (Some(node), Some(spec)) = (turnover.nodes.get(number), &mut pod.spec) {
@@ -192,7 +194,7 @@ impl Trial<'_> {
         Ok(pod)
     }
 
-    /// Creates a claim of a StatefulSet unless it exists.
+    /// Creates a PVC of a StatefulSet unless it exists.
     fn create_claim(&mut self, mut claim: PersistentVolumeClaim) -> Result<(), Refusal> {
         // A set that does not exist yet has no uid for a reference.
         claim.metadata.owner_references = None;
@@ -216,7 +218,7 @@ impl Trial<'_> {
         }
     }
 
-    /// The node that would run a pod, or the scheduler's sentence.
+    /// The node that would run a pod, or the scheduler's message.
     fn node_for(&mut self, pod: &Object) -> Result<NodeName, String> {
         let Some(node) = fixed_node(pod) else {
             return self.cluster.place(pod).map_err(|why| why.to_string());
@@ -224,7 +226,7 @@ impl Trial<'_> {
         let refusals = self.cluster.refusals(&unscheduled(pod));
         match refusals.into_iter().find(|(name, _)| *name == node) {
             Some((_, why)) if why.is_empty() => Ok(node),
-            Some((_, why)) => Err(format!("node {node} would refuse it: {why}.")),
+            Some((_, why)) => Err(format!("node {node} would reject the pod: {why}.")),
             None => Err(format!("node {node} does not exist.")),
         }
     }
@@ -261,7 +263,7 @@ pub(super) fn surge_advice(workload: &Object) -> Option<&'static str> {
     )
 }
 
-/// The claims that stay when a StatefulSet is deleted; empty for other objects.
+/// The PVCs that are retained when a StatefulSet is deleted; empty for other objects.
 fn retained(view: &View, key: &Key, deletes: &[Key]) -> Vec<Key> {
     let set = view.object(key).and_then(Object::view::<StatefulSet>);
     let namespace = Key::of::<Namespace>("", &key.namespace);
@@ -304,7 +306,7 @@ fn turnover(view: &View, desired: &DesiredObject) -> Option<Turnover> {
     }
     let ask = |object: &Object| template_and_replicas(view, object);
     let (template, replicas) = ask(&next)?;
-    // When the file sets no number of pods, users and autoscalers choose it.
+    // When the manifest sets no replica count, users and autoscalers choose it.
     let scaled = live.filter(|_| desired.origin.open).and_then(ask);
     let wanted = scaled.map_or(replicas, |(_, number)| number);
     let running = live.map(|live| newest_pods(view, live)).unwrap_or_default();
@@ -330,7 +332,8 @@ fn turnover(view: &View, desired: &DesiredObject) -> Option<Turnover> {
     Some(Turnover { workload: next, new, pod, nodes, ordinals, replaced, surplus })
 }
 
-/// The first `count` numbers of a StatefulSet that no staying pod has; empty for other workloads.
+/// The first `count` ordinals of a StatefulSet that no remaining pod has; empty for other
+/// workloads.
 fn free_ordinals(workload: &Object, staying: &[&Object], count: usize) -> Vec<i32> {
     let Some(set) = workload.view::<StatefulSet>() else { return Vec::new() };
     let start = set.spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0);
@@ -339,8 +342,7 @@ fn free_ordinals(workload: &Object, staying: &[&Object], count: usize) -> Vec<i3
     (start..i32::MAX).filter(is_free).take(count.min(PODS_MAX)).collect()
 }
 
-/// Whether an update does not replace a pod of a StatefulSet, because its number is below the
-/// partition.
+/// Whether an update skips a StatefulSet pod because its ordinal is below the partition.
 fn is_kept(set: &Object, pod: &Object) -> bool {
     let Some(set) = set.view::<StatefulSet>() else { return false };
     let rolling = set.spec.update_strategy.as_ref().and_then(|s| s.rolling_update.as_ref());
@@ -360,7 +362,7 @@ fn is_of_template(view: &View, pod: &Object, template: &PodTemplateSpec) -> bool
     set.is_some_and(|set| same_template(set, template))
 }
 
-/// The template and the number of pods of a workload.
+/// The template and the replica count of a workload.
 pub(super) fn template_and_replicas(
     view: &View,
     workload: &Object,

@@ -1,5 +1,5 @@
-//! The claims, volumes and classes as they would be after a commit. The controllers of the cluster
-//! bind the claims here too, on a copy of State, so a forecast has their results and their words.
+//! The PVCs, volumes and StorageClasses as they would be after a commit. The real controllers bind
+//! the PVCs here too, on a copy of State, so a forecast has their results and messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use state::{Command, DesiredObject, Entry, Expect, Op, Part, State, View};
 
 use crate::storage::{claim, class};
 
-/// A copy of State in which claims are created and bound.
+/// A copy of State in which PVCs are created and bound.
 pub(super) struct TrialStorage {
     state: State,
     at: Timestamp,
@@ -25,8 +25,8 @@ pub(super) struct TrialStorage {
 }
 
 impl TrialStorage {
-    /// Adds the classes, volumes and claims of a commit to `view`, which lacks the objects that the
-    /// commit deletes.
+    /// Adds the StorageClasses, volumes and PVCs of a commit to `view`, which excludes the objects
+    /// that the commit deletes.
     pub(super) fn new(view: &View, wanted: &[DesiredObject], at: Timestamp) -> Self {
         let mut storage = Self { state: State::trial(view), at, entries: 0 };
         let objects = || wanted.iter().map(|desired| &desired.object);
@@ -47,7 +47,7 @@ impl TrialStorage {
         self.state.view()
     }
 
-    /// Creates or updates an object. One that State refuses is left out; `intake` reports why.
+    /// Creates or updates an object. An object that State rejects is skipped; `intake` reports why.
     pub(super) fn put(&mut self, object: &Object) {
         let kinds = self.view().kinds();
         let next = match self.view().object(object.key()) {
@@ -58,13 +58,13 @@ impl TrialStorage {
         self.apply(next.map(|object| Command::Write(vec![put(object)])).into_iter().collect());
     }
 
-    /// Binds the claims of a pod that get their volume before the pod has a node.
+    /// Binds the PVCs of a pod that are bound before the pod is scheduled.
     pub(super) fn prepare(&mut self, pod: &Object) {
         claims_of(pod).iter().for_each(|key| self.bind(key));
     }
 
-    /// Binds the claims of a pod that get their volume on the pod's node, so that no later pod
-    /// counts on the same volume.
+    /// Binds the PVCs of a pod that get their volume on the pod's node, so that no later pod relies
+    /// on the same volume.
     pub(super) fn assume(&mut self, pod: &Object, node: &NodeName) {
         let waits = claims_of(pod).iter().any(|key| self.unbound(key).is_some());
         let Some(mut placed) = pod.view::<Pod>().filter(|_| waits).cloned() else { return };
@@ -73,13 +73,13 @@ impl TrialStorage {
         self.prepare(pod);
     }
 
-    /// The reason why a claim of a pod gets no volume, with the way out.
+    /// The reason why a PVC of a pod cannot be bound, with a suggested fix.
     pub(super) fn obstacle(&self, pod: &Object) -> Option<String> {
         let named = |key: &Key| Some(format!("claim {}: {}", key.name, self.fault(key)?));
         claims_of(pod).iter().find_map(named)
     }
 
-    /// The reason why a claim gets no volume, on whichever node its pod runs.
+    /// The reason why a PVC cannot be bound, regardless of its pod's node.
     pub(super) fn fault(&self, key: &Key) -> Option<String> {
         let (view, typed) = (self.view(), self.unbound(key)?);
         let fault = || claim::fault(view, view.object(key)?);
@@ -91,8 +91,8 @@ impl TrialStorage {
         let text = || {
             let name = class.metadata.name.as_deref().unwrap_or_default();
             format!(
-                "no PersistentVolume fits it, and the cluster creates none for StorageClass \
-                 {name:?} (provisioner {}). Add a volume, or use a class with provisioner: \
+                "no PersistentVolume matches, and the cluster does not provision volumes for StorageClass \
+                 {name:?} (provisioner {}). Add a PersistentVolume, or use a StorageClass with provisioner: \
                  {LOCAL_DRIVER}",
                 class.provisioner
             )
@@ -100,7 +100,7 @@ impl TrialStorage {
         volumes_for(view, key, typed).is_empty().then(text)
     }
 
-    /// Whether a claim that is not bound yet would get a new volume without data.
+    /// Whether an unbound PVC would get a new, empty volume.
     pub(super) fn starts_empty(&self, key: &Key) -> bool {
         let view = self.view();
         self.unbound(key).is_some_and(|claim| {
@@ -116,7 +116,7 @@ impl TrialStorage {
         (phase != Some("Bound")).then_some(claim)
     }
 
-    /// Gives a claim its volume, if it can get one now. Does nothing for other objects.
+    /// Binds a PVC, if that is possible now. Does nothing for other objects.
     pub(super) fn bind(&mut self, key: &Key) {
         if self.unbound(key).is_some() {
             self.run(&claim::CONTROLLER, key);
@@ -128,7 +128,7 @@ impl TrialStorage {
             now: self.at,
             leads_since: self.at,
             steps: ClockSteps::NONE,
-            last_heard: &BTreeMap::new(),
+            last_contacts: &BTreeMap::new(),
             unheard: &BTreeSet::new(),
             timing: &Timing::default(),
             root_ca: "",
@@ -148,7 +148,7 @@ impl TrialStorage {
     }
 }
 
-/// The claims that a pod mounts.
+/// The PVCs that a pod mounts.
 fn claims_of(pod: &Object) -> Vec<Key> {
     let spec = pod.view::<Pod>().and_then(|pod| pod.spec.as_ref());
     let claims = spec.into_iter().flat_map(|spec| volumes::claims(pod.key(), spec));

@@ -1,4 +1,4 @@
-//! Warnings about the claims and host ports of a commit that hold whichever nodes the cluster has.
+//! Warnings about the PVCs and host ports of a commit that apply regardless of the cluster's nodes.
 
 use controller_core::{
     batch,
@@ -19,7 +19,7 @@ use super::{
     forecast_storage::TrialStorage,
 };
 
-/// All warnings for a commit whose objects are `wanted`, without a look at nodes.
+/// All warnings for a commit whose objects are `wanted`, without considering nodes.
 pub fn warnings(view: &View, wanted: &[DesiredObject], at: Timestamp) -> Vec<Problem> {
     let with_spec = |desired| Some((desired, pod_spec(view, desired)?));
     let workloads: Vec<(&DesiredObject, PodSpec)> = wanted.iter().filter_map(with_spec).collect();
@@ -32,7 +32,7 @@ pub fn warnings(view: &View, wanted: &[DesiredObject], at: Timestamp) -> Vec<Pro
     warnings
 }
 
-/// A warning for each claim and each claim template of a commit that would get no volume.
+/// A warning for each PVC and volume claim template of a commit that could not be bound.
 pub fn unbound_claims(
     view: &View,
     wanted: &[DesiredObject],
@@ -49,14 +49,14 @@ pub fn unbound_claims(
                 storage.put(&claim);
                 storage.bind(key);
             }
-            let text = storage.fault(key).map(|fault| format!("{key} gets no volume: {fault}"));
+            let text = storage.fault(key).map(|fault| format!("{key} cannot be bound: {fault}"));
             warnings.extend(text.map(|text| warning(desired, &field, text)));
         }
     }
     warnings
 }
 
-/// A claim itself, or the claims of the first pod of a StatefulSet; each with its field.
+/// The PVC itself, or the PVCs of the first pod of a StatefulSet; each with its field.
 fn claims(object: &Object) -> Vec<(String, Object)> {
     if object.key().is::<PersistentVolumeClaim>() {
         return vec![("spec".to_owned(), object.clone())];
@@ -83,7 +83,7 @@ fn pod_spec(view: &View, desired: &DesiredObject) -> Option<PodSpec> {
     }
 }
 
-/// The claims that a workload mounts, and that neither a file nor a StatefulSet creates.
+/// The PVCs that a workload mounts and that neither a manifest nor a StatefulSet creates.
 fn missing_claims(
     wanted: &[DesiredObject],
     desired: &DesiredObject,
@@ -107,8 +107,8 @@ fn missing_claims(
     let names = volumes.filter_map(|v| Some(&v.persistent_volume_claim.as_ref()?.claim_name));
     let missing = |name: &String| {
         let text = format!(
-            "{} mounts the claim {name}, which is not in these files: its pods stay Pending until \
-             the claim exists",
+            "{} mounts PVC {name}, which is not defined in these files; its pods will stay Pending until the PVC \
+             exists",
             desired.object.key()
         );
         warning(desired, "", text)
@@ -147,8 +147,8 @@ fn taken_port(
         Some((holder, port))
     })?;
     let text = format!(
-        "{key} wants host port {port}, which {holder} wants on every node: change one of the \
-         ports, or give the two different nodes"
+        "{key} requests host port {port}, which {holder} uses on every node; change one of the ports, or schedule \
+         them on different nodes"
     );
     Some(warning(desired, "", text))
 }

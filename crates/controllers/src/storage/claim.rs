@@ -1,4 +1,4 @@
-//! Gives each claim its volume, or reports why it has none.
+//! Binds each PVC to a volume, or reports why it cannot be bound.
 
 use std::collections::BTreeSet;
 
@@ -33,13 +33,13 @@ use state::{Change, NewEvent, View};
 use super::{add_finalizer, annotate, drop_finalizer, volume};
 
 const NAME: &str = "persistentvolume-controller";
-/// The finalizer that keeps a claim while a pod uses it.
+/// The finalizer that protects a PVC while a pod uses it.
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
 const YES: &str = "yes";
-/// The condition of a claim whose node does not hold it to its size.
+/// The condition of a PVC whose node does not enforce its size.
 const SIZE_HELD: &str = "SizeHeld";
 
-/// Gives claims their volumes.
+/// Binds PVCs to volumes.
 pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
@@ -82,14 +82,15 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     found
 }
 
-/// The claims whose folder is on a node.
+/// The PVCs whose directory is on a node.
 fn claims_on<'a>(view: &'a View, node: &'a Object) -> impl Iterator<Item = Key> + 'a {
     let volumes = view.list::<PersistentVolume>(None).map(|(_, volume)| volume);
-    let here = volumes.filter(|volume| volume::is_folder(volume) && reaches(volume, node));
+    let here =
+        volumes.filter(|volume| volume::is_directory_volume(volume) && reaches(volume, node));
     here.filter_map(claim_of).flat_map(|key| controller_core::still(&key, view))
 }
 
-/// The claims whose data are missing from a node.
+/// The PVCs whose data is missing from a node.
 fn lost_on<'a>(view: &'a View, node: &'a str) -> impl Iterator<Item = Key> + 'a {
     let lost = view.list::<PersistentVolume>(None).filter(move |(object, _)| {
         object.annotation(VOLUME_NODE) == Some(node) && claim_data::missing(view, object).is_some()
@@ -98,22 +99,22 @@ fn lost_on<'a>(view: &'a View, node: &'a str) -> impl Iterator<Item = Key> + 'a 
         .flat_map(|key| controller_core::still(&key, view))
 }
 
-/// Whether a change is that of a commit which gives claims their volumes back.
+/// Whether a change is to a commit that restores the volumes of PVCs.
 fn restores(change: &Change) -> bool {
     let versions = [&change.old, &change.new].into_iter().flatten();
     let mut commits = versions.filter_map(|object| object.view::<kinds::Commit>());
     commits.any(|commit| !commit.spec.restored_volumes.is_empty())
 }
 
-/// The reason why a node does not hold claims to their sizes; `None` when it does, or does not say.
+/// The reason why a node does not enforce PVC sizes; `None` when it does, or does not report it.
 fn why_unlimited(node: &Node) -> Option<String> {
     let mut conditions = node.status.as_ref()?.conditions.iter().flatten();
     let found = conditions.find(|c| c.type_ == SIZES_CONDITION && c.status == "False")?;
     found.message.clone()
 }
 
-/// The properties of a node that affect claims: whether pods can start there, and the folders on
-/// it.
+/// The properties of a node that affect PVCs: whether pods can start there, and its volume
+/// directories.
 fn node_facts(object: &Option<Object>) -> Option<(bool, Option<Vec<String>>)> {
     let object = object.as_ref()?;
     let node = object.view::<Node>()?;
@@ -193,12 +194,12 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     batch.into_result(None)
 }
 
-/// Whether a pod with a node uses a claim; ended pods do not count.
+/// Whether a scheduled pod uses a PVC; terminated pods are ignored.
 fn is_used(view: &View, key: &Key) -> bool {
     users(view, key).next().is_some()
 }
 
-/// The pods with a node that use a claim.
+/// The scheduled pods that use a PVC.
 fn users<'a>(view: &'a View, key: &'a Key) -> impl Iterator<Item = &'a Pod> {
     let pods = view.list::<Pod>(Some(&key.namespace)).filter(|(_, pod)| !pods::is_over(pod));
     let uses = move |object: &Object, pod: &Pod| {
@@ -208,26 +209,26 @@ fn users<'a>(view: &'a View, key: &'a Key) -> impl Iterator<Item = &'a Pod> {
     pods.filter(move |(object, pod)| uses(object, pod)).map(|(_, pod)| pod)
 }
 
-/// The state of a claim.
+/// The state of a PVC.
 enum Binding<'a> {
-    /// The claim has this volume, or gets it now.
+    /// The PVC is bound to this volume, or is bound to it now.
     Volume((&'a Object, &'a PersistentVolume)),
-    /// The claim gets this new volume.
+    /// The PVC gets this new volume.
     New(Box<PersistentVolume>),
-    /// The claim's volume is gone.
+    /// The PVC's volume no longer exists.
     Lost(String),
-    /// The claim has no volume yet.
+    /// The PVC is not bound yet.
     Wait(Wait),
 }
 
-/// The reason why a claim has no volume yet.
+/// The reason why a PVC is not bound yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
     /// The reason in one word, as in Kubernetes.
     pub reason: &'static str,
     /// The reason in one sentence.
     pub message: String,
-    /// Whether a person has to act.
+    /// Whether user action is required.
     pub is_fault: bool,
 }
 
@@ -237,7 +238,7 @@ impl Wait {
     }
 }
 
-/// The reason why a claim has no volume, if a person has to act; `None` for claims that are fine or
+/// The reason why a PVC is not bound, if user action is required; `None` for PVCs that are fine or
 /// that no pod uses.
 pub fn fault(view: &View, object: &Object) -> Option<String> {
     let claim = object.view::<PersistentVolumeClaim>()?;
@@ -261,7 +262,7 @@ fn binding<'a>(view: &'a View, object: &'a Object, claim: &PersistentVolumeClaim
     }
 }
 
-/// The state of a claim that wants a certain volume, which exists.
+/// The state of a PVC that requests a specific, existing volume.
 fn with_volume<'a>(
     view: &View,
     object: &Object,
@@ -275,7 +276,7 @@ fn with_volume<'a>(
         return claim_data::missing(view, volume)
             .map_or(Binding::Volume((volume, typed)), Binding::Lost);
     }
-    // An earlier claim of this name has released the volume.
+    // An earlier PVC with this name has released the volume.
     if claim_of(typed).as_ref() == Some(object.key()) {
         if !volume.is_terminating() && !volume::goes_with_claim(typed) {
             return Binding::Volume((volume, typed));
@@ -290,8 +291,8 @@ fn with_volume<'a>(
     Binding::Wait(Wait::fault("FailedBinding", text))
 }
 
-/// The state of a claim that wants a certain volume, which does not exist. The volume is created
-/// again when a node has its folder, or has it in the trash.
+/// The state of a PVC that requests a specific volume that does not exist. The volume is recreated
+/// when a node has its directory, even in the trash.
 fn without_volume<'a>(
     view: &View,
     object: &Object,
@@ -304,14 +305,14 @@ fn without_volume<'a>(
     let trashed = claim_data::trash(view).map(|(node, trashed)| (node, trashed.folder));
     let mut all = left.chain(trashed.filter(|(_, folder)| folder.is_of(object.key())));
     if let Some((node, folder)) = all.find(|(_, folder)| volume_of(&folder.id).name == name) {
-        return Binding::New(Box::new(folder_on(view, object, claim, node, Some(folder.id))));
+        return Binding::New(Box::new(directory_on(view, object, claim, node, Some(folder.id))));
     }
     if object.annotation(BIND_COMPLETED).is_some() {
         return Binding::Lost(format!(
             "Bound claim has lost its PersistentVolume {name:?}, and no node has reported its data"
         ));
     }
-    Binding::Wait(Wait::fault("FailedBinding", format!("volume {name:?} is not there")))
+    Binding::Wait(Wait::fault("FailedBinding", format!("volume {name:?} not found")))
 }
 
 fn unbound<'a>(view: &'a View, object: &'a Object, claim: &PersistentVolumeClaim) -> Binding<'a> {
@@ -352,17 +353,15 @@ fn unbound<'a>(view: &'a View, object: &'a Object, claim: &PersistentVolumeClaim
             let all = view.list::<StorageClass>(None).map(|(object, _)| object.key().name.as_str());
             let all = all.collect::<Vec<_>>().join(", ");
             let text = format!(
-                "storageclass.storage.k8s.io {name:?} not found; there are: {all}. Name one of them \
-                 or none, or add a StorageClass {name:?} with provisioner: {LOCAL_DRIVER}"
+                "storageclass.storage.k8s.io {name:?} not found; available: {all}. Specify one of them, omit the \
+                 class, or add a StorageClass {name:?} with provisioner: {LOCAL_DRIVER}"
             );
             return Binding::Wait(Wait::fault("ProvisioningFailed", text));
         }
     };
     if found.provisioner != LOCAL_DRIVER {
         let text = match found.provisioner.as_str() {
-            "kubernetes.io/no-provisioner" => {
-                "no persistent volume is there that fits the claim".to_owned()
-            }
+            "kubernetes.io/no-provisioner" => "no persistent volume matches this claim".to_owned(),
             other => format!(
                 "Waiting for a volume to be created either by the external provisioner '{other}' \
                  or manually by the system administrator. If volume creation is delayed, please \
@@ -372,20 +371,20 @@ fn unbound<'a>(view: &'a View, object: &'a Object, claim: &PersistentVolumeClaim
         return Binding::Wait(Wait::fault("ExternalProvisioning", text));
     }
     let Some(node) = node.or_else(|| any_node(view, object, found)) else {
-        let text = "no node that the class allows can have the volume now";
+        let text = "no node allowed by the StorageClass can currently host the volume";
         return Binding::Wait(Wait::fault("ProvisioningFailed", text));
     };
     let left = folders(view, key).find(|(on, _)| on.as_str() == &*node.key().name);
     match (left.map(|(_, folder)| folder.id), obstacle) {
         (None, Some(why)) => Binding::Wait(Wait::fault("ProvisioningFailed", why)),
-        (left, _) => Binding::New(Box::new(folder_on(view, object, claim, node, left))),
+        (left, _) => Binding::New(Box::new(directory_on(view, object, claim, node, left))),
     }
 }
 
 const NO_CLASS: &str = "no persistent volumes available for this claim and no storage class is set";
 
-/// A node for a volume that no pod waits for: the node that already has the claim's data, else any
-/// node, but always the same one for the same claim.
+/// A node for a volume that no pod is waiting for: the node that already has the PVC's data,
+/// otherwise any node, but always the same one for the same PVC.
 fn any_node<'a>(view: &'a View, claim: &Object, class: &StorageClass) -> Option<&'a Object> {
     if let Some((node, _)) = folders(view, claim.key()).next() {
         return view.object(&Key::of::<Node>("", node.as_str()));
@@ -395,8 +394,9 @@ fn any_node<'a>(view: &'a View, claim: &Object, class: &StorageClass) -> Option<
     nodes.map(|(object, _)| object).filter(|o| allows(class, o)).max_by_key(|o| draw(o))
 }
 
-/// A volume on a node: the folder with the id `existing`, which has the claim's data, or a new one.
-fn folder_on(
+/// A volume on a node: the directory with the id `existing`, which has the PVC's data, or a new
+/// one.
+fn directory_on(
     view: &View,
     object: &Object,
     claim: &PersistentVolumeClaim,
@@ -467,7 +467,7 @@ fn provisioned(claim: &Key, name: &str, made: &PersistentVolume) -> String {
     let is_new = made.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref()?.uid.as_ref()) == id;
     match is_new {
         true => format!("Successfully provisioned volume {name}"),
-        false => format!("Found the data of claim {claim} again: volume {name}"),
+        false => format!("Recovered the existing data of {claim} as volume {name}"),
     }
 }
 
@@ -482,8 +482,8 @@ fn reference(claim: &Object) -> ObjectReference {
     }
 }
 
-/// Binds a volume and its claim to each other, and enlarges the volume when the claim asks for
-/// more. Returns whether the claim changed.
+/// Binds a volume and its PVC to each other, and expands the volume when the PVC requests more.
+/// Returns whether the PVC changed.
 fn bind(
     view: &View,
     object: &Object,
@@ -507,14 +507,14 @@ fn bind(
     }
     let size = requested(next).cloned().unwrap_or_default();
     let has = spec.capacity.as_ref().and_then(|all| all.get("storage")).cloned();
-    if volume::is_folder(volume)
+    if volume::is_directory_volume(volume)
         && Quantity::of(&size) > has.as_ref().map(Quantity::of).unwrap_or_default()
     {
         match expands(view, next) {
             true => spec.capacity = Some([("storage".to_owned(), size)].into()),
             false => {
-                let message = "the StorageClass does not allow larger volumes \
-                               (allowVolumeExpansion); the volume stays as it is";
+                let message = "the StorageClass does not allow volume expansion (allowVolumeExpansion); the volume was not \
+                     resized";
                 let wait = Wait::fault("VolumeResizeFailed", message);
                 record_event_once(view, object, &wait, batch);
             }
@@ -533,7 +533,7 @@ fn expands(view: &View, claim: &PersistentVolumeClaim) -> bool {
     }
 }
 
-/// Updates a claim that has its volume. Returns whether more than the status changed.
+/// Updates a bound PVC. Returns whether more than the status changed.
 fn complete(
     next: &mut PersistentVolumeClaim,
     name: &str,
@@ -557,17 +557,17 @@ fn complete(
     before != (next.metadata.clone(), next.spec.clone())
 }
 
-/// Adds a condition to a claim whose node does not hold it to its size, and removes it from others.
+/// Adds a condition to a PVC whose node does not enforce its size, and removes it from others.
 fn note_size(
     view: &View,
     volume: &PersistentVolume,
     status: &mut PersistentVolumeClaimStatus,
     now: Timestamp,
 ) {
-    let nodes = view.list::<Node>(None).filter(|_| volume::is_folder(volume));
+    let nodes = view.list::<Node>(None).filter(|_| volume::is_directory_volume(volume));
     let why = nodes.filter(|(object, _)| reaches(volume, object)).find_map(|(object, node)| {
         let why = why_unlimited(node)?;
-        Some(format!("node {} does not hold the claim to its size: {why}", object.key().name))
+        Some(format!("node {} does not enforce the size of this PVC: {why}", object.key().name))
     });
     let mut conditions = status.conditions.take().unwrap_or_default();
     let before = conditions.iter().position(|c| c.type_ == SIZE_HELD);
@@ -596,7 +596,7 @@ fn record_event_once(view: &View, object: &Object, wait: &Wait, batch: &mut Batc
         message: wait.message.clone(),
         source: NAME.to_owned(),
     };
-    if view.last_said(&event).is_none() {
+    if view.last_recorded(&event).is_none() {
         batch.record_event(event);
     }
 }

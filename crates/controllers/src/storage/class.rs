@@ -1,4 +1,4 @@
-//! The StorageClass of every cluster, whose volumes are folders on the nodes.
+//! The built-in StorageClass, whose volumes are directories on the nodes.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Claims that are created for one pod and deleted with it.
+//! PVCs that are created for one pod and deleted with it.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use model::{GroupKind, Key, Object};
 use scheduler::volumes::claims;
 use state::{Change, View};
 
-/// Creates the claims of pods whose volumes have a claim template.
+/// Creates the PVCs of pods whose volumes have a claim template.
 pub(crate) const CONTROLLER: Controller =
     Controller { name: "ephemeral-volume-controller", affected, all, reconcile };
 
@@ -51,7 +51,7 @@ fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     batch.into_result(None)
 }
 
-/// The claims that a pod's templates describe and that do not exist yet.
+/// The PVCs that a pod's templates describe and that do not exist yet.
 pub(crate) fn missing_claims(view: &View, pod: &Object) -> Vec<PersistentVolumeClaim> {
     let Some(spec) = pod.view::<Pod>().and_then(|pod| pod.spec.as_ref()) else { return Vec::new() };
     let templates = spec.volumes.iter().flatten().filter_map(|volume| volume.ephemeral.as_ref());

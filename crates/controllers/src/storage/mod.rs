@@ -1,8 +1,8 @@
-//! Storage: claims and their volumes.
+//! Storage: PVCs and their volumes.
 //!
-//! A claim gets a volume that a user created, or a folder of a node. This code decides about
-//! folders; the node's agent creates and removes them. Never here: the choice of a pod's node
-//! (`scheduler::volumes` finds the nodes that can provide its volumes).
+//! A PVC is bound to a volume that a user created, or to a directory on a node. This module decides
+//! which directories should exist; the node's agent creates and removes them. It does not choose a
+//! pod's node (`scheduler::volumes` finds the nodes that can provide its volumes).
 
 pub mod claim;
 
@@ -13,7 +13,7 @@ pub(super) mod volume;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
-/// Whether a write removes pods from a StatefulSet and deletes their claims.
+/// Whether a write removes pods from a StatefulSet and deletes their PVCs.
 pub fn takes_claims(before: &Value, after: &Value) -> bool {
     let replicas = |set: &Value| set["spec"]["replicas"].as_i64().unwrap_or(1);
     let policy = &after["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"];

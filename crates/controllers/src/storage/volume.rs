@@ -1,4 +1,4 @@
-//! PersistentVolumes: their claims, and their end after the deletion of the claim.
+//! PersistentVolumes: their PVCs, and reclamation after the PVC is deleted.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{
 };
 use model::{GroupKind, Key, Object, VOLUME_NODE};
 use scheduler::{
-    claim_data::{folder_id, held, trash_of},
+    claim_data::{directory_id, held, trash_of},
     volumes::reaches,
 };
 use state::{Change, View};
@@ -16,12 +16,12 @@ use state::{Change, View};
 use super::{add_finalizer, annotate, drop_finalizer};
 
 const NAME: &str = "persistentvolume-controller";
-/// The finalizer of a volume that a claim uses.
+/// The finalizer of a volume that a PVC uses.
 pub(super) const PROTECTION: &str = "kubernetes.io/pv-protection";
-/// The finalizer of a volume whose folder is still on its node.
+/// The finalizer of a volume whose directory is still on its node.
 pub(super) const FOLDER: &str = "local.mainstay.io/folder";
 
-/// Maintains the status of every volume. Deletes a folder volume without a claim when its reclaim
+/// Maintains the status of every volume. Deletes a directory volume without a PVC when its reclaim
 /// policy is `Delete`.
 pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
@@ -46,7 +46,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
         let node = change.new.as_ref().and_then(Object::view::<Node>);
         let ids: BTreeSet<&str> = node.into_iter().flat_map(held).collect();
         let is_found = |object: &Object, volume: &PersistentVolume| {
-            folder_id(volume).is_some_and(|id| ids.contains(id))
+            directory_id(volume).is_some_and(|id| ids.contains(id))
                 && object.annotation(VOLUME_NODE) != Some(&*change.key.name)
         };
         let volumes = view.list::<PersistentVolume>(None);
@@ -108,9 +108,9 @@ fn status(view: &View, object: &Object, volume: &PersistentVolume) -> Persistent
     };
     let (phase, message) = match (uid, same) {
         (Some(_), Some(claim)) if has(claim) => ("Bound", None),
-        (Some(_), None) if reclaims(volume) && !is_folder(volume) => {
-            let text = "no deletable volume plugin matched: remove its data by hand, then the \
-                        PersistentVolume, or take spec.claimRef away to use it again";
+        (Some(_), None) if reclaims(volume) && !is_directory_volume(volume) => {
+            let text = "no deletable volume plugin matched: delete the data manually and then the PersistentVolume, or \
+                 remove spec.claimRef to reuse it";
             ("Failed", Some(text.to_owned()))
         }
         (Some(_), None) => ("Released", None),
@@ -120,31 +120,31 @@ fn status(view: &View, object: &Object, volume: &PersistentVolume) -> Persistent
     PersistentVolumeStatus { phase: Some(phase.to_owned()), message, ..before }
 }
 
-/// Whether the volume is a folder that agents create and remove.
-pub(crate) fn is_folder(volume: &PersistentVolume) -> bool {
-    folder_id(volume).is_some()
+/// Whether the volume is a directory that agents create and remove.
+pub(crate) fn is_directory_volume(volume: &PersistentVolume) -> bool {
+    directory_id(volume).is_some()
 }
 
-/// Whether the volume is deleted once its claim is gone.
+/// Whether the volume is deleted after its PVC is deleted.
 pub(super) fn goes_with_claim(volume: &PersistentVolume) -> bool {
-    is_folder(volume) && reclaims(volume)
+    is_directory_volume(volume) && reclaims(volume)
 }
 
-/// Whether the data is deleted together with the claim.
+/// Whether the data is deleted together with the PVC.
 fn reclaims(volume: &PersistentVolume) -> bool {
     let spec = volume.spec.as_ref();
     spec.and_then(|s| s.persistent_volume_reclaim_policy.as_deref()) == Some("Delete")
 }
 
-/// The node of a volume, if it has the folder. A deleted node has no folders.
+/// The node of a volume, if it has the directory. A deleted node has no directories.
 fn holder<'a>(view: &'a View, volume: &PersistentVolume) -> Option<&'a Object> {
-    let id = folder_id(volume)?;
+    let id = directory_id(volume)?;
     let mut nodes = view.list::<Node>(None);
     let found = nodes.find(|(o, node)| held(node).any(|other| other == id) && reaches(volume, o));
     found.map(|(object, _)| object)
 }
 
-/// The volumes whose folders this node has to take out of its trash.
+/// The volumes whose directories this node must restore from its trash.
 pub(crate) fn to_undelete<'a>(view: &'a View, node: &Object) -> Vec<&'a Object> {
     let trash = node.view::<Node>().into_iter().flat_map(trash_of);
     let ids: BTreeSet<String> = trash.map(|trashed| trashed.folder.id).collect();
@@ -153,19 +153,19 @@ pub(crate) fn to_undelete<'a>(view: &'a View, node: &Object) -> Vec<&'a Object> 
     }
     let volumes = view.list::<PersistentVolume>(None).filter(|(object, volume)| {
         !object.is_terminating()
-            && folder_id(volume).is_some_and(|id| ids.contains(id))
+            && directory_id(volume).is_some_and(|id| ids.contains(id))
             && reaches(volume, node)
     });
     volumes.map(|(object, _)| object).collect()
 }
 
-/// Whether this node has to remove the volume's folder: the volume is being deleted, and no claim
+/// Whether this node must remove the volume's directory: the volume is being deleted, and no PVC
 /// uses it.
 pub(crate) fn is_to_remove(object: &Object, node: &Object) -> bool {
     let is_claimed = object.meta().finalizers.iter().flatten().any(|one| one == PROTECTION);
     object.is_terminating()
         && !is_claimed
-        && object
-            .view::<PersistentVolume>()
-            .is_some_and(|volume| is_folder(volume) && reclaims(volume) && reaches(volume, node))
+        && object.view::<PersistentVolume>().is_some_and(|volume| {
+            is_directory_volume(volume) && reclaims(volume) && reaches(volume, node)
+        })
 }

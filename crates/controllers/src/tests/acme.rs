@@ -50,7 +50,7 @@ fn certificate_is_ordered_only_for_annotated_ingresses() {
     }
 }
 
-/// Must not happen: the Secret of a user is overwritten.
+/// A user's Secret must not be overwritten.
 #[test]
 fn user_managed_tls_secret_is_not_overwritten() {
     let mut world = World::new();
@@ -61,7 +61,7 @@ fn user_managed_tls_secret_is_not_overwritten() {
     assert_eq!(hosts(&world), [""; 0]);
 }
 
-/// Must not happen: a flood of orders, even if leaders crash between attempts.
+/// Orders must not flood the ACME server, even if leaders crash between attempts.
 #[test]
 fn attempt_is_recorded_before_ordering_and_backs_off_exponentially() {
     let mut world = World::new();
@@ -88,15 +88,14 @@ fn failed_order_emits_an_event_and_removes_challenge_responses() {
     world.done(acme::begin(world.view(), &order, world.now));
     let answers = BTreeMap::from([("token".to_owned(), "token.key".to_owned())]);
     world.done(acme::answer(world.view(), &answers));
-    let key = kinds::acme_answers();
+    let key = kinds::acme_responses();
     let stored = world.view().object(&key).and_then(Object::view::<Secret>).unwrap();
     assert_eq!(stored.data.as_ref().unwrap()["token"].0, b"token.key");
     world.done(acme::fail(world.view(), &order, "port 80 of a.example is closed", None));
     assert!(world.view().object(&key).is_none());
     let events = world.all::<Event>();
     let messages: Vec<&str> = events.iter().filter_map(|(_, e)| e.message.as_deref()).collect();
-    let start =
-        "no certificate for a.example,b.example: port 80 of a.example is closed; tried again";
+    let start = "cannot obtain a certificate for a.example,b.example: port 80 of a.example is closed; retrying";
     assert!(messages.iter().any(|text| text.starts_with(start)), "{messages:?}");
 }
 

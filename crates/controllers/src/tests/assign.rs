@@ -1,5 +1,5 @@
-//! The assignments of agents: above all, a pod ends only after every proxy has confirmed that it no
-//! longer sends there.
+//! Agent assignments: above all, a pod terminates only after every proxy has confirmed that it no
+//! longer sends traffic to it.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::cluster::assign::{CONFIRM_SECONDS_MAX, SentState, objects_for};
 /// The generation that all proxies have confirmed when there are none.
 const NO_PROXIES: Revision = Revision(u64::MAX);
 
-/// The objects of an agent, as its session has told them.
+/// The objects of an agent, as received over its session.
 pub(super) struct Agent {
     node: NodeName,
     sent: SentState,
@@ -29,8 +29,8 @@ impl Agent {
         Self { sent: SentState::nothing(node.clone()), node, objects: BTreeMap::new() }
     }
 
-    /// Takes the updates, and asserts that the agent now has what it needs. The end of a pod may be
-    /// held back.
+    /// Applies the updates, and asserts that the agent now has every object it needs. A pod's
+    /// deletion may be held back.
     pub(super) fn follow(&mut self, world: &World) {
         for update in self.sent.update(world.view(), NO_PROXIES, world.now) {
             if update.whole {
@@ -86,7 +86,7 @@ impl Bench {
         self.sent.update(self.world.view(), programmed, self.world.now)
     }
 
-    /// Whether the agent is now told to end the pod.
+    /// Whether the agent is now told to terminate the pod.
     fn ends(&mut self) -> bool {
         let updates = self.updates();
         let mut objects = updates.iter().flat_map(|d| &d.upserts);

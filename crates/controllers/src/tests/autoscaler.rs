@@ -154,7 +154,7 @@ fn hpa_scales_up_and_down_with_cpu_utilization() {
         ScalingLimited=True TooFewReplicas: the desired replica count is less than the minimum replica count
     "#]],
     );
-    // Without a change no command is made.
+    // Without a change, no command is produced.
     run(&mut world);
     world.live(600);
     let figures = busy(&world, 80);
@@ -204,10 +204,10 @@ fn hpa_scales_on_pods_and_external_metrics() {
     let mut figures = Figures::default();
     figures.answers.insert(pods.clone(), Ok(of_pods(10_000)));
     figures.answers.insert(queue.clone(), Err("nobody answers".to_owned()));
-    // The missing metric might ask for more pods, so the number does not fall.
+    // The missing metric might require more pods, so the replica count does not decrease.
     let found = look(&mut world, &figures, &mut memories);
     assert!(found.starts_with("2 pods"), "{found}");
-    // The metric that asks for the most pods decides.
+    // The metric that requires the most pods wins.
     figures.answers.insert(queue, Ok(waiting(100_000)));
     let found = look(&mut world, &figures, &mut memories);
     assert!(found.starts_with("4 pods"), "{found}");

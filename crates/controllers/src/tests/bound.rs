@@ -55,8 +55,8 @@ fn commit_is_checked_against_a_resource_quota_in_the_same_commit() {
     assert_eq!(findings(&world, &both, &[old]).0, [""; 0], "one goes, two come");
 }
 
-/// The Pod Security level of the namespace refuses a pod, and causes a warning for a workload whose
-/// pods it would refuse.
+/// The namespace's Pod Security level rejects a pod, and causes a warning for a workload whose pods
+/// it would reject.
 #[test]
 fn commit_is_checked_against_the_pod_security_level_of_its_namespace() {
     let mut world = World::new();

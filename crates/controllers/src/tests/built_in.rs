@@ -26,7 +26,7 @@ fn lease(world: &World, node: &str) -> Option<(Timestamp, i32, bool)> {
     Some((renewed, seconds, renewed.plus_seconds(seconds.into()) > world.now))
 }
 
-/// A Lease is valid exactly while its node is heard, with hardly any entries in the log.
+/// A Lease is valid exactly while its node is reachable, with very few Raft log entries.
 #[test]
 fn node_lease_is_renewed_while_the_node_is_reachable_and_then_expires() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! No claim gets an empty volume in place of its data, and a revert brings deleted data back.
+//! A PVC never gets an empty volume in place of its data, and a revert restores deleted data.
 
 use std::convert::Infallible;
 
@@ -47,7 +47,7 @@ fn two_nodes() -> World {
     world
 }
 
-/// Admits a commit with these objects and with approval for deletions.
+/// Applies a commit with these objects and with approval for deletions.
 fn push(world: &mut World, digit: char, objects: &[Value], history: &Commits) {
     let map = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "stays" } });
     let texts: Vec<String> = objects.iter().chain([&map]).map(Value::to_string).collect();
@@ -74,8 +74,8 @@ fn trashed(folder: &str, base: char, tip: char) -> String {
     format!("trash.{}/1/2/{}..{}", live(folder), base.as_str(), tip.as_str())
 }
 
-/// The volume that the claim `data` and its pod get from commit `f`. The trash of node `b` has the
-/// folder `first`, which the push from `1` to `3` deleted, and `second`, which `5` deleted.
+/// The volume that the PVC `data` and its pod get from commit `f`. The trash of node `b` has the
+/// directory `first`, which the push from `1` to `3` deleted, and `second`, which `5` deleted.
 fn volume_after(more: Vec<(char, &'static str, String)>) -> String {
     let line = [('2', "1"), ('3', "2"), ('4', "3"), ('5', "4"), ('6', "5")];
     let line = line.into_iter().map(|(digit, parent)| (digit, parent, String::new()));
@@ -177,7 +177,7 @@ fn pvc_is_lost_while_its_directory_is_missing_from_the_node() {
     world.settle();
     assert_eq!((state(&world, "data").0, on(&world, "two")), ("Lost".into(), String::new()));
     let why = waits_for(&world, "two");
-    assert!(why.contains("\"data\" is lost: its data are missing from node b"), "{why}");
+    assert!(why.contains("\"data\" is lost: its data is missing from node b"), "{why}");
     hold(&mut world, "b", &[live("old")]);
     world.settle();
     assert_eq!((state(&world, "data").0, on(&world, "two")), ("Bound".into(), "b".into()));
@@ -194,9 +194,9 @@ fn pvc_with_data_source_or_block_mode_stays_pending_with_a_reason() {
     let populator =
         json!({ "apiGroup": "volsync.backube", "kind": "ReplicationDestination", "name": "r" });
     for (spec, reason) in [
-        (json!({ "dataSource": snapshot }), "its data source, VolumeSnapshot s"),
-        (json!({ "dataSourceRef": populator }), "its data source, ReplicationDestination r"),
-        (json!({ "volumeMode": "Block" }), "cannot be a block device"),
+        (json!({ "dataSource": snapshot }), "from data source VolumeSnapshot s"),
+        (json!({ "dataSourceRef": populator }), "from data source ReplicationDestination r"),
+        (json!({ "volumeMode": "Block" }), "cannot be used as a block device"),
     ] {
         let mut world = two_nodes();
         world.put(volume("empty", "1Gi", json!({ "storageClassName": "local" })));
@@ -233,7 +233,8 @@ fn pvc_committed_as_bound_finds_its_data_in_a_new_cluster() {
     assert_eq!(on(&world, "one"), "b");
 }
 
-/// Must not happen: the volume counts as released, and with the policy `Delete` loses its data.
+/// The volume must not be treated as released, which would delete its data under the `Delete`
+/// policy.
 #[test]
 fn pv_committed_as_bound_rebinds_to_its_pvc_in_a_new_cluster() {
     let host = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": ["b"] });

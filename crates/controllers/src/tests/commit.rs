@@ -90,8 +90,7 @@ fn successive_commits_become_healthy() {
     assert!(world.all::<Deployment>().is_empty());
 }
 
-/// Must not happen: a stage counts as reached with the first pod, or is recorded again when a pod
-/// is replaced later.
+/// A stage must not be recorded with the first pod, or recorded again when a pod is replaced later.
 #[test]
 fn commit_timings_record_when_the_last_pod_is_scheduled_and_running() {
     let mut world = World::new();
@@ -155,14 +154,14 @@ fn a_later_commit_supersedes_an_unfinished_one() {
     check(
         &world,
         &expect![[r#"
-            a Superseded Superseded: bbbbbbb took its place
+            a Superseded Superseded: superseded by bbbbbbb
             b Healthy Healthy: 1 workload is ready
             2 notes
         "#]],
     );
 }
 
-/// A container that crashes: the commit names file, line and exit code once its time is over, and
+/// With a crashing container, the commit reports file, line and exit code after its deadline, and
 /// recovers.
 #[test]
 fn failed_commit_reports_file_line_and_exit_code() {
@@ -264,8 +263,8 @@ fn healthy_commit_degrades_when_its_pods_stay_unready() {
     assert_eq!(state(&world), kinds::CommitState::Healthy);
 }
 
-/// State keeps a bounded number of commits, the head among them whatever its age. Must not happen:
-/// a count that falls as commits are forgotten.
+/// State keeps a bounded number of commits, always including the head. Totals must not decrease as
+/// commits are pruned.
 #[test]
 fn old_commits_are_pruned_but_the_head_and_totals_are_kept() {
     let mut world = world();

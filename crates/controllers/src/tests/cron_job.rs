@@ -1,4 +1,4 @@
-//! CronJobs: which Jobs they make and delete, and which events they record.
+//! CronJobs: which Jobs they create and delete, and which events they record.
 
 use expect_test::{Expect, expect};
 use k8s_openapi::api::{
@@ -111,7 +111,7 @@ fn job_is_created_on_schedule_and_named_after_the_scheduled_time() {
     assert_eq!(world.messages("UnexpectedJob"), Vec::<String>::new());
 }
 
-/// Must not happen: one start has two Jobs, because another leader makes the second or because the
+/// One scheduled time must not get two Jobs, whether because of another leader or because the
 /// status was not written.
 #[test]
 fn each_scheduled_time_creates_only_one_job() {

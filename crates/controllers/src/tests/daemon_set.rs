@@ -106,7 +106,7 @@ fn daemon_pods_follow_labels_and_taints_and_stay_on_cordoned_nodes() {
     assert_eq!(running(&world), BTreeMap::new());
 }
 
-/// A pod that a drain deletes is created again at once: DaemonSet pods may run on a cordoned node.
+/// A pod that a drain deletes is recreated immediately: DaemonSet pods can run on a cordoned node.
 #[test]
 fn deleted_pod_is_recreated_only_after_it_has_terminated() {
     let mut world = world(&["a"]);
@@ -175,7 +175,7 @@ fn revision_history_is_limited_and_a_reused_revision_becomes_the_newest() {
     assert_eq!(world.full_pass(), Vec::<String>::new());
 }
 
-/// Other programs write revisions of a DaemonSet, too, with a hash of their own.
+/// Other controllers also write DaemonSet revisions, with their own hash.
 #[test]
 fn deleting_a_controller_revision_restarts_no_pods() {
     let mut world = world(&["a"]);

@@ -42,7 +42,7 @@ fn running(files: &[(&str, &str)]) -> World {
     world
 }
 
-/// Creates the claim `data`, which the object with this key owns.
+/// Creates the PVC `data`, owned by the object with this key.
 fn add_claim_of(world: &mut World, owner: &str) {
     let owner = world.view().object(&Key::parse(owner).unwrap()).unwrap();
     let reference = json!({"apiVersion": owner.api_version(), "kind": owner.key().kind.kind,
@@ -113,8 +113,8 @@ fn namespace_deletion_is_refused_if_it_contains_a_pvc_marked_to_be_kept() {
         let world = running(&[OTHER, SHOP, ("claim.yaml", &kept.to_string())]);
         assert_eq!(
             problems(&child(&world, MAIN_SOURCE, 'b', &[OTHER], &APPROVED)),
-            "shop.yaml:1: deleting Namespace shop would delete PersistentVolumeClaim shop/orders, \
-             marked to be kept: keep the manifest of Namespace shop, or remove the mark in an \
+            "shop.yaml:1: deleting Namespace shop would delete PersistentVolumeClaim shop/orders, which must not \
+             be pruned: keep the manifest of Namespace shop, or remove the annotation that prevents pruning in an \
              earlier commit\n"
         );
         let alone = child(&world, MAIN_SOURCE, 'b', &[OTHER, SHOP], &APPROVED);

@@ -113,8 +113,8 @@ fn pdb_expected_pods_come_from_the_deployment_replicas() {
     );
 }
 
-/// An evicted pod counts as gone at once. If it stays, it counts again after two minutes, and the
-/// entry of a deleted pod is removed.
+/// An evicted pod is immediately treated as disrupted. If it stays, it counts again after two
+/// minutes, and the entry of a deleted pod is removed.
 #[test]
 fn disrupted_pod_counts_as_unhealthy_for_two_minutes() {
     let mut world = world(3);

@@ -26,8 +26,8 @@ fn delete(cluster: &mut Cluster, text: &str) {
     cluster.run(Command::Write(vec![op]));
 }
 
-/// Must not happen: an object is created again although Git does not have it, its deletion has not
-/// ended, or it belongs to another source.
+/// An object must not be recreated if it is not in Git, is still being deleted, or belongs to
+/// another source.
 #[test]
 fn deleted_object_from_git_is_recreated_as_drift() {
     let mut cluster = shop();
@@ -55,7 +55,7 @@ fn deleted_object_from_git_is_recreated_as_drift() {
     assert!(put_back(&[], &missing).unwrap().is_empty());
 }
 
-/// The lost objects of a namespace that is being deleted are not made again.
+/// The lost objects of a namespace that is being deleted are not recreated.
 #[test]
 fn drift_is_not_corrected_in_a_terminating_namespace() {
     let mut cluster = shop();

@@ -102,7 +102,7 @@ fn dual_stack_service_has_slices_for_each_ip_family() {
     world.settle();
     for (i, (key, _)) in world.bound().into_iter().enumerate() {
         let four = format!("10.244.0.{i}");
-        // One pod began before the cluster had IPv6.
+        // One pod started before the cluster had IPv6.
         let six = (i == 0).then(|| format!("fd00::{i}"));
         let ips = [Some(four.clone()), six].into_iter().flatten().map(|ip| PodIP { ip });
         let status = PodStatus {

@@ -71,16 +71,16 @@ fn external_ips_cannot_take_ports_of_the_cluster_or_other_namespaces() {
     world.settle();
     assert_eq!(programmed(&world), ["free", "git"]);
     expect![[r#"
-        agent False: answers at none of its externalIPs; port 10250/TCP of 192.0.2.1 belongs to the agent
-        api False: answers at none of its externalIPs; port 6443/TCP of 192.0.2.9 belongs to the API
-        balancer False: answers at none of its externalIPs; port 443/TCP of 192.0.2.2 belongs to Service bank/lb
-        cluster-ip False: answers at none of its externalIPs; 10.96.0.1 is in the range of cluster IPs
+        agent False: answers at none of its externalIPs; port 10250/TCP on 192.0.2.1 is in use by the agent
+        api False: answers at none of its externalIPs; port 6443/TCP on 192.0.2.9 is in use by the API
+        balancer False: answers at none of its externalIPs; port 443/TCP on 192.0.2.2 is in use by Service bank/lb
+        cluster-ip False: answers at none of its externalIPs; 10.96.0.1 is in the Service CIDR
         free True: answers at 192.0.2.1 on 8080/TCP
         git True: answers at 203.0.113.250 on 22/TCP
-        node-port False: answers at none of its externalIPs; port 30080/TCP of 192.0.2.1 belongs to Service bank/open as a node port
-        pod False: answers at none of its externalIPs; 10.244.1.5 is in the range of pods
-        ssh False: answers at none of its externalIPs; port 22/TCP of 192.0.2.1 belongs to the machine's SSH
-        taker False: port 30080/TCP of the nodes belongs to Service bank/open as a node port
+        node-port False: answers at none of its externalIPs; port 30080/TCP on 192.0.2.1 is in use by Service bank/open as a node port
+        pod False: answers at none of its externalIPs; 10.244.1.5 is in the pod CIDR
+        ssh False: answers at none of its externalIPs; port 22/TCP on 192.0.2.1 is in use by the host's SSH server
+        taker False: port 30080/TCP on the nodes is in use by Service bank/open as a node port
     "#]]
     .assert_eq(&conditions(&world));
     assert_eq!(world.messages("ExternalIPRefused").len(), 7);
@@ -121,7 +121,7 @@ fn ingress_ports_are_denied_to_external_ips_once_a_host_is_reserved() {
     });
     world.settle();
     assert_eq!(programmed(&world), [""; 0]);
-    assert!(conditions(&world).contains("the reserved hosts of other namespaces"));
+    assert!(conditions(&world).contains("hostnames reserved by other namespaces"));
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn external_ips_are_limited_to_the_allowlist_of_the_namespace() {
         });
         world.settle();
         assert_eq!(programmed(&world), expected, "{allowed}");
-        assert!(conditions(&world).contains("198.51.100.7 is not in the annotation"));
+        assert!(conditions(&world).contains("198.51.100.7 is not allowed by the Namespace's"));
     }
 }
 

@@ -15,7 +15,7 @@ fn app(name: &str, image: &str) -> Value {
     deployment(name, 1, image, json!({}))
 }
 
-/// The commit `a` runs, and the rollout of `b` does not finish.
+/// Commit `a` is applied, and the rollout of `b` does not finish.
 fn world() -> World {
     let mut world = World::new();
     world.node("a", "8", "8Gi");

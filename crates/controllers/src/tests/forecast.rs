@@ -25,8 +25,7 @@ pub(super) fn desired(value: &Value) -> DesiredObject {
     DesiredObject { object: admitted(value.clone()), origin, base: None }
 }
 
-/// Two nodes with two processors each, and the Deployment `web` with two pods that request one
-/// each.
+/// Two nodes with two CPUs each, and the Deployment `web` with two pods that request one each.
 fn web() -> World {
     let mut world = World::new();
     world.node("a", "2", "4Gi");
@@ -51,7 +50,7 @@ pub(super) fn check(world: &World, wanted: &[Value], deletes: &[Key], expected: 
     expected.assert_eq(&placed.chain(unplaced).collect::<String>());
 }
 
-/// Must not happen: unchanged pods count as new, or a commit that changes no pod gets a forecast.
+/// Unchanged pods must not count as new, and a commit that changes no pod must not get a forecast.
 #[test]
 fn forecast_schedules_only_new_pods() {
     let world = web();
@@ -79,7 +78,7 @@ fn forecast_schedules_only_new_pods() {
     check(&world, &[paused], &[], expect![""]);
 }
 
-/// The pods that a commit deletes make room for its new ones; a pod without room has the
+/// The pods that a commit deletes free capacity for its new ones; a pod that does not fit gets the
 /// scheduler's message.
 #[test]
 fn forecast_reports_unschedulable_pods_and_accounts_for_deletions() {
@@ -151,7 +150,7 @@ fn forecast_reports_pods_rejected_by_a_resource_quota() {
     );
 }
 
-/// Must not happen: pods that stay, or that are ending already, count as replaced by the commit.
+/// Pods that stay, or that are already terminating, must not count as replaced by the commit.
 #[test]
 fn forecast_of_a_mid_rollout_revert_terminates_only_the_new_pods() {
     let mut world = web();
@@ -179,7 +178,7 @@ fn forecast_of_a_mid_rollout_revert_terminates_only_the_new_pods() {
     assert_eq!(forecast(world.view(), &[], &[web], world.now).ended, stays);
 }
 
-/// Must not happen: a file without `replicas` counts as one pod, although a user asked for more.
+/// A manifest without `replicas` must not count as one pod when a user has scaled it up.
 #[test]
 fn forecast_uses_the_live_replica_count_when_the_manifest_omits_it() {
     let world = web();

@@ -1,4 +1,4 @@
-//! What `plan` and `vet` predict of claims, classes and host ports.
+//! The predictions of `plan` and `vet` for PVCs, StorageClasses and host ports.
 
 use expect_test::expect;
 use kinds::CommitState;
@@ -41,7 +41,7 @@ fn with_volume(name: &str, volume: Value) -> Value {
     value
 }
 
-/// A Deployment that mounts the claim of its name.
+/// A Deployment that mounts the PVC of the same name.
 fn user(name: &str) -> Value {
     with_volume(name, json!({ "name": "data", "persistentVolumeClaim": { "claimName": name } }))
 }
@@ -78,8 +78,8 @@ fn forecast_uses_pvcs_and_storage_classes_of_the_same_commit() {
         &wiki,
         &[],
         expect![[r#"
-        1 of Deployment default/wiki: claim wiki: storageclass.storage.k8s.io "local-path" not found; there are: local. Name one of them or none, or add a StorageClass "local-path" with provisioner: local.mainstay.io
-    "#]],
+            1 of Deployment default/wiki: claim wiki: storageclass.storage.k8s.io "local-path" not found; available: local. Specify one of them, omit the class, or add a StorageClass "local-path" with provisioner: local.mainstay.io
+        "#]],
     );
     for mode in ["Immediate", "WaitForFirstConsumer"] {
         let class = class("local-path", model::LOCAL_DRIVER, mode);
@@ -122,9 +122,9 @@ fn forecast_binds_each_pv_to_only_one_pvc() {
         &wanted,
         &[],
         expect![[r#"
-        1 of StatefulSet default/db on a
-        1 of StatefulSet default/db: claim data-db-1: no PersistentVolume fits it, and the cluster creates none for StorageClass "manual" (provisioner kubernetes.io/no-provisioner). Add a volume, or use a class with provisioner: local.mainstay.io
-    "#]],
+            1 of StatefulSet default/db on a
+            1 of StatefulSet default/db: claim data-db-1: no PersistentVolume matches, and the cluster does not provision volumes for StorageClass "manual" (provisioner kubernetes.io/no-provisioner). Add a PersistentVolume, or use a StorageClass with provisioner: local.mainstay.io
+        "#]],
     );
 }
 
@@ -164,8 +164,8 @@ fn an_update_that_needs_the_host_port_of_its_old_pod_stalls() {
         std::slice::from_ref(&update),
         &[],
         expect![[r#"
-        1 of Deployment default/edge: 0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports. The update stalls: old pods stop only when a new one is ready. Set spec.strategy.rollingUpdate.maxUnavailable: 1, or spec.strategy.type: Recreate
-    "#]],
+            1 of Deployment default/edge: 0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports. The update would stall: old pods stop only when a new one is ready. Set spec.strategy.rollingUpdate.maxUnavailable: 1, or spec.strategy.type: Recreate
+        "#]],
     );
     let recreate = with_port("edge", "edge:2", json!({ "strategy": { "type": "Recreate" } }));
     check(&world, &[recreate], &[], expect!["1 of Deployment default/edge on a\n"]);
@@ -176,8 +176,8 @@ fn an_update_that_needs_the_host_port_of_its_old_pod_stalls() {
         &[pinned],
         &[],
         expect![[r#"
-        1 of Pod default/pinned: node a would refuse it: node(s) didn't have free ports for the requested pod ports.
-    "#]],
+            1 of Pod default/pinned: node a would reject the pod: node(s) didn't have free ports for the requested pod ports.
+        "#]],
     );
 
     world.commit('2', vec![update], None);
@@ -214,10 +214,10 @@ fn vet_warns_of_storage_and_host_port_problems_without_knowing_the_nodes() {
         daemon,
     ];
     expect![[r#"
-        app.yaml:1: spec: PersistentVolumeClaim default/wiki gets no volume: storageclass.storage.k8s.io "local-path" not found; there are: gp3, local. Name one of them or none, or add a StorageClass "local-path" with provisioner: local.mainstay.io
-        app.yaml:1: spec.volumeClaimTemplates[0]: PersistentVolumeClaim default/data-db-0 gets no volume: no PersistentVolume fits it, and the cluster creates none for StorageClass "gp3" (provisioner ebs.csi.aws.com). Add a volume, or use a class with provisioner: local.mainstay.io
-        app.yaml:1: Deployment default/typo mounts the claim typo, which is not in these files: its pods stay Pending until the claim exists
+        app.yaml:1: spec: PersistentVolumeClaim default/wiki cannot be bound: storageclass.storage.k8s.io "local-path" not found; available: gp3, local. Specify one of them, omit the class, or add a StorageClass "local-path" with provisioner: local.mainstay.io
+        app.yaml:1: spec.volumeClaimTemplates[0]: PersistentVolumeClaim default/data-db-0 cannot be bound: no PersistentVolume matches, and the cluster does not provision volumes for StorageClass "gp3" (provisioner ebs.csi.aws.com). Add a PersistentVolume, or use a StorageClass with provisioner: local.mainstay.io
+        app.yaml:1: Deployment default/typo mounts PVC typo, which is not defined in these files; its pods will stay Pending until the PVC exists
         app.yaml:1: spec.strategy: an update of Deployment default/edge needs a spare node because of host port 8080: old pods stop only when a new one is ready. Set spec.strategy.rollingUpdate.maxUnavailable: 1, or spec.strategy.type: Recreate
-        app.yaml:1: Deployment default/edge wants host port 8080, which DaemonSet default/proxy wants on every node: change one of the ports, or give the two different nodes
+        app.yaml:1: Deployment default/edge requests host port 8080, which DaemonSet default/proxy uses on every node; change one of the ports, or schedule them on different nodes
     "#]].assert_eq(&warnings(&wrong));
 }

@@ -26,7 +26,7 @@ fn frozen(until: Timestamp, more: &str) -> String {
     )
 }
 
-/// Admits a commit of the main source, with this freeze or, when the text is empty, without one.
+/// Applies a commit of the main source with this freeze, or without one when the text is empty.
 fn main_says(world: &mut World, digit: char, freeze: &str) {
     let files = [("s.yaml", SOURCES), ("f.yaml", freeze)];
     let trailers = [("Prune-Approved", "yes")];
@@ -35,7 +35,7 @@ fn main_says(world: &mut World, digit: char, freeze: &str) {
     world.settle();
 }
 
-/// A cluster that runs the commit `b` of the team, at the start of a freeze of one hour.
+/// A cluster that has applied the team's commit `b`, at the start of a one-hour freeze.
 fn in_a_freeze(more: &str) -> World {
     let mut world = world(json!({ "url": URL }));
     let first = candidate(&world, "team", 'b', &[("a.yaml", MAP)]);
@@ -73,20 +73,20 @@ fn state(world: &World, name: &CommitName) -> CommitState {
     world.view().commit(name).unwrap().status.state
 }
 
-/// Must not happen: a team's commit runs in a freeze of the whole cluster, waits although the
-/// freeze has ended, or waits without a reason in its status.
+/// A team's commit must not be applied during a cluster-wide freeze, keep waiting after the freeze
+/// has ended, or wait without a reason in its status.
 #[test]
 fn freeze_in_the_main_source_blocks_other_sources_until_lifted() {
     let mut world = in_a_freeze("");
     waits(&mut world);
-    expect!["False Frozen: the freeze audit holds it until 2023-11-14T23:13:20Z: the audit; the trailer Freeze-Override lets one commit through"]
+    expect!["False Frozen: blocked by freeze audit until 2023-11-14T23:13:20Z: the audit; add the trailer Freeze-Override to override the freeze for one commit"]
     .assert_eq(&ready(&world));
     assert_eq!(state(&world, &named('c')), CommitState::Held);
     assert_eq!(world.view().head_of("team").unwrap().commit, id('b'));
     assert!(world.view().due_notes().any(|(_, name)| *name == named('c')));
     assert!(!world.view().due_notes().any(|(_, name)| name.is_main() && name.id == id('c')));
 
-    // The freeze is prolonged: the commit's status has the new time.
+    // The freeze is extended: the commit's status has the new time.
     let until = world.now.plus_seconds(7200);
     main_says(&mut world, 'f', &frozen(until, ""));
     assert!(is_due(&world) && is_news(&world));
@@ -95,7 +95,7 @@ fn freeze_in_the_main_source_blocks_other_sources_until_lifted() {
     assert_eq!(freeze::wake_at(world.view(), "team"), Some(until));
     assert_eq!(freeze::wake_at(world.view(), MAIN_SOURCE), None);
 
-    // Once the freeze has ended, the commit is admitted.
+    // Once the freeze has ended, the commit is applied.
     main_says(&mut world, '1', "");
     assert!(is_due(&world) && is_news(&world));
     let thawed = next(&world);
@@ -113,7 +113,7 @@ fn frozen_commit_is_admitted_after_expiry_or_with_an_override() {
     let urgent = [("Freeze-Override", "the shop is down")];
     let files = [("a.yaml", MAP), ("b.yaml", "")];
     assert_eq!(saying(&world, "team", 'd', &files, &urgent).held, None);
-    // A commit without changes is not held, and a commit that waited is superseded.
+    // A commit without changes is not blocked, and a commit that was waiting is superseded.
     let same = candidate(&world, "team", 'd', &[("moved.yaml", MAP)]);
     assert_eq!(same.held, None);
     world.now = world.now.plus_seconds(3600);
@@ -153,12 +153,12 @@ fn secondary_source_can_freeze_only_itself() {
     let (mine, others) = (own(""), own(", sources: [main]"));
     let refused = candidate(&world, "team", 'b', &[("a.yaml", MAP), ("f.yaml", &others)]);
     expect![[r#"
-        f.yaml:1: spec.sources: only the source main holds others: take main out
+        f.yaml:1: spec.sources: only source main can freeze other sources: remove main
     "#]]
     .assert_eq(&problems(&refused));
     let files = [("s.yaml", SOURCES), ("f.yaml", &own(", sources: [tema]"))];
     expect![[r#"
-        f.yaml:1: spec.sources: names the source tema, which does not exist: remove it
+        f.yaml:1: spec.sources: source tema does not exist: remove it from the list
     "#]]
     .assert_eq(&problems(&candidate(&world, MAIN_SOURCE, 'e', &files)));
     let first = candidate(&world, "team", 'b', &[("a.yaml", MAP), ("f.yaml", &mine)]);

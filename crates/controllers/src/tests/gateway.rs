@@ -75,10 +75,10 @@ fn route_attaches_to_its_gateway_and_reports_conditions() {
     world.settle();
     assert_eq!(of_route(&world, "default"), ["Accepted", "BackendNotFound"]);
     let events = world.messages("BackendNotFound");
-    assert!(events.iter().all(|text| text == "Service default/web is not there"), "{events:?}");
+    assert!(events.iter().all(|text| text == "Service default/web not found"), "{events:?}");
 }
 
-/// Must not happen: a listener accepts clients that its author wants to refuse.
+/// A listener must not accept clients that its author wants to reject.
 #[test]
 fn listener_with_client_certificate_validation_is_rejected() {
     let mut world = World::new();
@@ -97,7 +97,7 @@ fn listener_with_client_certificate_validation_is_rejected() {
     assert!(reasons(&listeners[1]).contains(&"UnsupportedValue".to_owned()));
 }
 
-/// Must not happen: a route of another namespace takes requests without permission.
+/// A route in another namespace must not receive requests without permission.
 #[test]
 fn routes_of_other_namespaces_are_allowed_by_namespace_selector() {
     let mut world = World::new();
@@ -143,7 +143,7 @@ fn gateways_of_other_controllers_are_ignored() {
     assert!(status::<Gateway>(&world, "default", "edge")["addresses"].is_null());
 }
 
-/// Must not happen: a node gets a private key that it does not use.
+/// A node must not receive a private key that it does not use.
 #[test]
 fn only_ingress_nodes_receive_gateway_tls_secrets() {
     let mut world = World::new();

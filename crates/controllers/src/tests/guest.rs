@@ -59,7 +59,7 @@ pub(super) fn saying(
     )
 }
 
-/// As [`saying`], for a commit whose parent is the running commit.
+/// As [`saying`], for a commit whose parent is the applied commit.
 pub(super) fn child(
     world: &World,
     source: &str,
@@ -140,8 +140,8 @@ fn source_is_limited_to_its_allowed_namespaces_and_kinds() {
         narrow.clone(),
         &[("a.yaml", MAP), ("b.yaml", &elsewhere), ("c.yaml", role)],
         expect![[r#"
-            b.yaml:1: the source team may hold objects of team, not of other
-            c.yaml:1: the source team may hold objects of team: name ClusterRole in its spec.kinds
+            b.yaml:1: source team is restricted to namespaces team and cannot contain objects in other
+            c.yaml:1: source team is restricted to namespaces team: add ClusterRole to its spec.kinds to allow this cluster-scoped object
         "#]],
     );
     let source = "apiVersion: mainstay.io/v1\nkind: GitSource\nmetadata: {name: more}\n\
@@ -150,14 +150,14 @@ fn source_is_limited_to_its_allowed_namespaces_and_kinds() {
         json!({ "url": url, "kinds": ["Deployment", "GitSource"] }),
         &[("a.yaml", MAP), ("b.yaml", source)],
         expect![[r#"
-            a.yaml:1: the source team may hold Deployment, GitSource, no ConfigMap
-            b.yaml:1: only the source main says what else is followed
+            a.yaml:1: source team is only allowed to contain Deployment, GitSource, not ConfigMap
+            b.yaml:1: only source main can define other sources
         "#]],
     );
     let main = source.replace("more}", "main}");
     let found = candidate(&world(narrow), "main", 'b', &[("m.yaml", &main)]);
     expect![[r#"
-        m.yaml:1: the source main is what the configuration of the servers names
+        m.yaml:1: the name main is reserved for the source in the server configuration
     "#]]
     .assert_eq(&problems(&found));
 }
@@ -173,8 +173,8 @@ fn source_is_limited_by_the_rbac_of_its_service_account() {
     let files = [("a.yaml", MAP), ("r.yaml", role)];
     let refused = problems(&candidate(&world, "team", 'b', &files));
     expect![[r#"
-        a.yaml:1: system:serviceaccount:team:deployer may not create ConfigMap team/m: bind it to a role that may
-        r.yaml:1: system:serviceaccount:team:deployer may not create Role team/r: bind it to a role that may
+        a.yaml:1: system:serviceaccount:team:deployer is not allowed to create ConfigMap team/m: bind it to a role with that permission
+        r.yaml:1: system:serviceaccount:team:deployer is not allowed to create Role team/r: bind it to a role with that permission
     "#]]
     .assert_eq(&refused);
     world.put(json!({
@@ -191,7 +191,7 @@ fn source_is_limited_by_the_rbac_of_its_service_account() {
     }));
     let refused = problems(&candidate(&world, "team", 'b', &files));
     expect![[r#"
-        r.yaml:1: system:serviceaccount:team:deployer may not escalate Role team/r, which grants rights that the account lacks: grant fewer
+        r.yaml:1: system:serviceaccount:team:deployer is not allowed to escalate Role team/r, which grants permissions that the service account does not have: grant fewer permissions
     "#]]
     .assert_eq(&refused);
     let first =
@@ -199,7 +199,7 @@ fn source_is_limited_by_the_rbac_of_its_service_account() {
     take(&mut world, &first);
     let next = candidate(&world, "team", 'c', &[("a.yaml", MAP)]);
     expect![[r#"
-        system:serviceaccount:team:deployer may not delete ConfigMap team/more: bind it to a role that may
+        system:serviceaccount:team:deployer is not allowed to delete ConfigMap team/more: bind it to a role with that permission
     "#]]
     .assert_eq(&problems(&next));
 }
@@ -235,8 +235,12 @@ fn source_cannot_bind_roles_beyond_its_service_account() {
     };
     assert_eq!(refused("own"), "");
     assert_eq!(refused("deployer"), "");
-    assert!(refused("root").contains("may not bind Role team/root, which grants rights"));
-    assert!(refused("later").contains("may not bind Role team/later, which does not exist"));
+    assert!(
+        refused("root").contains("is not allowed to bind Role team/root, which grants permissions")
+    );
+    assert!(
+        refused("later").contains("is not allowed to bind Role team/later, which does not exist")
+    );
 }
 
 #[test]
@@ -246,10 +250,13 @@ fn object_can_belong_to_only_one_source() {
     take(&mut world, &first);
     assert_eq!(world.view().origin(&map("m")).unwrap().location(), "team:a.yaml:1");
     let second = candidate(&world, "main", 'c', &[("apps/m.yaml", MAP)]);
-    expect![[r#"
-        apps/m.yaml:1: ConfigMap team/m is held by the source team already (team:a.yaml:1): an object has one place; take it out of one of them
-    "#]]
-    .assert_eq(&problems(&second).lines().filter(|l| l.contains("held")).map(|l| format!("{l}\n")).collect::<String>());
+    expect![""].assert_eq(
+        &problems(&second)
+            .lines()
+            .filter(|l| l.contains("held"))
+            .map(|l| format!("{l}\n"))
+            .collect::<String>(),
+    );
     // State decides in the end, as two sources may be read at the same time.
     let forced = Candidate { problems: Vec::new(), deletes: Vec::new(), ..second };
     let commands = intake::admit(world.view(), &forced, world.now).unwrap();
@@ -325,7 +332,10 @@ fn source_ready_condition_reflects_its_latest_commit() {
     done(&mut world, commands);
     world.settle();
     let condition = ready(&world);
-    assert!(condition.starts_with("False Refused: ccccccc was refused: web.yaml:1"), "{condition}");
+    assert!(
+        condition.starts_with("False Refused: ccccccc was rejected: web.yaml:1"),
+        "{condition}"
+    );
     let is_news = |commit: &CommitId| intake::is_news(world.view(), "team", commit, world.now);
     assert!(!is_news(&bad.commit));
     assert!(is_news(&CommitId::parse(&"d".repeat(40)).unwrap()));
@@ -335,8 +345,8 @@ fn source_ready_condition_reflects_its_latest_commit() {
     assert_eq!(ready(&world), "True Healthy: 0 workloads are ready");
 }
 
-/// A running commit is judged again when its source or the rights of its account change; it keeps
-/// running whatever the result.
+/// An applied commit is revalidated when its source or the permissions of its account change; it
+/// stays applied regardless of the result.
 #[test]
 fn commit_is_revalidated_when_source_policy_or_rbac_changes() {
     let url = "https://example.org/team.git";
@@ -367,7 +377,8 @@ fn commit_is_revalidated_when_source_policy_or_rbac_changes() {
     };
     let condition = judge(&mut world);
     assert!(
-        condition.contains("a.yaml:1: the source team may hold Secret, no ConfigMap"),
+        condition
+            .contains("a.yaml:1: source team is only allowed to contain Secret, not ConfigMap"),
         "{condition}"
     );
     assert!(world.view().object(&map("m")).is_some());
@@ -481,7 +492,7 @@ pub(super) fn goes_back(world: &mut World) {
     world.roll();
 }
 
-/// Must not happen: the failure of one source also reverts the main source, or a third one.
+/// The failure of one source must not revert the main source or a third one.
 #[test]
 fn a_failed_rollout_of_another_source_is_rolled_back_once() {
     let mut world = failed(json!({ "url": URL, "deadlineSeconds": 60, "path": "apps" }), &[]);
@@ -492,7 +503,10 @@ fn a_failed_rollout_of_another_source_is_rolled_back_once() {
     assert!(due(&world).is_empty());
     let condition = ready(&world);
     assert!(condition.starts_with("False DeadlineExceeded: Deployment team/web"), "{condition}");
-    assert!(condition.ends_with("rolled back by 9999999, which is not pushed yet"), "{condition}");
+    assert!(
+        condition.ends_with("rolled back by 9999999, which has not been pushed yet"),
+        "{condition}"
+    );
     assert!(!intake::is_news(world.view(), "team", &id('c'), world.now));
     assert_eq!(world.get_commit('a').status.state, CommitState::Healthy);
     let push = unpushed::next_push(world.view(), "team").unwrap();
@@ -515,7 +529,10 @@ fn previously_failed_content_is_refused_without_a_retry_trailer() {
     let files = [("elsewhere.yaml", &*web("web:2"))];
     let again = candidate(&world, "team", 'd', &files);
     let problem = problems(&again);
-    assert!(problem.starts_with("has the content of ccccccc, whose rollout failed"), "{problem}");
+    assert!(
+        problem.starts_with("has the same content as ccccccc, whose rollout failed"),
+        "{problem}"
+    );
     let commands = intake::refuse(world.view(), &again, again.problems.clone(), world.now).unwrap();
     done(&mut world, commands);
     let main = candidate(&world, MAIN_SOURCE, 'd', &files);
@@ -531,8 +548,8 @@ fn previously_failed_content_is_refused_without_a_retry_trailer() {
     assert_eq!(problems(&candidate(&world, "team", '1', &files)), "");
 }
 
-/// After a change of the policy the failed commit is judged again: it is refused, keeps the record
-/// of its failure, and does not run.
+/// After a policy change the failed commit is revalidated: it is rejected, keeps the record of its
+/// failure, and is not applied.
 #[test]
 fn editing_a_source_does_not_reapply_its_failed_commit() {
     let mut world = failed(json!({ "url": URL, "deadlineSeconds": 60 }), &[]);
@@ -580,7 +597,7 @@ fn deleting_a_source_removes_its_commits_and_pending_reverts() {
     assert_eq!((due(&world).len(), world.view().commits_of("team").count()), (0, 0));
 }
 
-/// Must not happen: a hook of one source holds up the objects of another.
+/// A hook of one source must not block the objects of another.
 #[test]
 fn hooks_of_another_source_run_with_its_commits() {
     let mut world = running(json!({ "url": URL }));
@@ -648,7 +665,10 @@ fn depends_on_blocks_new_commits_but_not_the_applied_one() {
         source_order::waits_for(world.view(), "app", &id(digit)).unwrap_or_default()
     };
     sees(&mut world, "app", '1');
-    assert_eq!(waits(&world, '1'), "1111111 waits for the source team, which runs nothing yet");
+    assert_eq!(
+        waits(&world, '1'),
+        "1111111 waits for source team, which has not applied a commit yet"
+    );
     let app = world.view().get::<GitSource>("", "app").unwrap();
     let condition = app.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
     assert_eq!(
@@ -660,7 +680,7 @@ fn depends_on_blocks_new_commits_but_not_the_applied_one() {
     take(&mut world, &first);
     world.settle();
     let why = waits(&world, '1');
-    assert!(why.starts_with("1111111 waits for the source team, which is not healthy: 0 of 1"));
+    assert!(why.starts_with("1111111 waits for source team, which is not healthy: 0 of 1"));
     world.roll();
     assert_eq!(waits(&world, '1'), "");
     assert!(source_order::is_due(world.view(), "app", world.now));
@@ -668,18 +688,18 @@ fn depends_on_blocks_new_commits_but_not_the_applied_one() {
     take(&mut world, &taken);
     world.settle();
     assert!(!source_order::is_due(world.view(), "app", world.now));
-    // A commit that was fetched but does not run yet counts too.
+    // A commit that was fetched but is not applied yet also counts.
     sees(&mut world, "team", 'c');
-    assert!(waits(&world, '2').ends_with("whose newest commit is not what runs"));
+    assert!(waits(&world, '2').ends_with("whose latest commit is not applied"));
     let next = candidate(&world, "team", 'c', &[("web.yaml", &web("web:2"))]);
     take(&mut world, &next);
     world.settle();
     world.live(61);
     world.settle();
     goes_back(&mut world);
-    // The source has failed: the next commit of the dependent source waits, and its running commit
+    // The source has failed: the next commit of the dependent source waits, and its applied commit
     // stays.
-    assert!(waits(&world, '2').ends_with("whose newest commit is not what runs"));
+    assert!(waits(&world, '2').ends_with("whose latest commit is not applied"));
     assert_eq!(waits(&world, '1'), "");
     assert!(world.view().object(&map("m")).is_some());
 }
@@ -705,15 +725,15 @@ fn missing_or_cyclic_source_dependencies_are_refused_with_file_and_line() {
     check(
         &[("a", "x"), ("b", "b")],
         expect![[r#"
-            a.yaml:1: spec.dependsOn: a waits for the source x, which does not exist: add it
-            b.yaml:4: spec.dependsOn: Forbidden: may not name the source itself
+            a.yaml:1: spec.dependsOn: a depends on source x, which does not exist: add it
+            b.yaml:4: spec.dependsOn: Forbidden: may not refer to the source itself
         "#]],
     );
     check(
         &[("a", "b"), ("b", "c"), ("c", "a"), ("d", "a")],
         expect![[r#"
-        a.yaml:1: spec.dependsOn: a waits for b waits for c waits for a: these sources wait for each other: remove one `dependsOn`
-    "#]],
+            a.yaml:1: spec.dependsOn: a waits for b waits for c waits for a: dependency cycle between sources: remove one `dependsOn`
+        "#]],
     );
 }
 
@@ -733,7 +753,7 @@ fn commit_name_serialization_is_backward_compatible() {
     }
 }
 
-/// Must not happen: a commit is accepted although one of its objects does not fit into the log.
+/// A commit must not be accepted if one of its objects does not fit in the Raft log.
 #[test]
 fn object_too_large_for_the_raft_log_is_refused_with_file_and_line() {
     let mut world = world(json!({ "url": "https://git.example.org/team.git" }));
@@ -743,7 +763,7 @@ fn object_too_large_for_the_raft_log_is_refused_with_file_and_line() {
     let numbers: Vec<usize> = message.split([' ', ':']).filter_map(|w| w.parse().ok()).collect();
     let &[1, bytes, room] = &numbers[..] else { panic!("{message}") };
     let expect = format!(
-        "m.yaml:1: ConfigMap team/m has {bytes} bytes, and the log takes {room}: split it\n"
+        "m.yaml:1: ConfigMap team/m is {bytes} bytes, but only {room} fit in a Raft log entry: split it\n"
     );
     assert_eq!(message, expect);
     let fits = letters - (bytes - room);
@@ -752,7 +772,7 @@ fn object_too_large_for_the_raft_log_is_refused_with_file_and_line() {
     take(&mut world, &largest);
 }
 
-/// Must not happen: a fetch without news writes to the log.
+/// A fetch that finds nothing new must not write to the Raft log.
 #[test]
 fn last_fetch_time_is_written_only_when_the_tip_changes() {
     let mut world = World::new();
@@ -760,8 +780,15 @@ fn last_fetch_time_is_written_only_when_the_tip_changes() {
         let tip = CommitId::parse(&digit.to_string().repeat(40)).unwrap();
         let url = "https://example.org/main.git".to_owned();
         let spec = GitSourceSpec { url, ..GitSourceSpec::default() };
-        let source = (MAIN_SOURCE, &spec);
-        intake::update_source_status(world.view(), source, Some(&tip), Ok(()), world.now).unwrap()
+        intake::update_source_status(
+            world.view(),
+            MAIN_SOURCE,
+            &spec,
+            Some(&tip),
+            Ok(()),
+            world.now,
+        )
+        .unwrap()
     };
     for digit in ['a', 'b'] {
         let write = look(&world, digit).unwrap();

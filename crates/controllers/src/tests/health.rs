@@ -35,7 +35,7 @@ fn away_since(world: &World) -> Option<Timestamp> {
     health::shortfall(world.view(), world.view().object(key)?)?.unavailable_since
 }
 
-/// Must not happen: each replacement of the pod starts the grace time again.
+/// Replacing the pod must not restart the grace period.
 #[test]
 fn an_outage_keeps_its_start_while_evicted_pods_are_replaced() {
     for kind in KINDS {
@@ -61,7 +61,7 @@ fn an_outage_keeps_its_start_while_evicted_pods_are_replaced() {
     }
 }
 
-/// Must not happen: the last pod of an update counts as an outage because no old pod is left.
+/// The last pod of an update must not count as an outage just because no old pod is left.
 #[test]
 fn a_rolling_update_within_its_limit_is_not_an_outage() {
     for kind in ["Deployment", "StatefulSet", "DaemonSet"] {

@@ -24,7 +24,7 @@ pub(super) fn node(world: &mut World, name: &str, address: &str, answers: Option
         "addresses": [{ "type": "InternalIP", "address": address }], "conditions": conditions,
     });
     let node = NodeName::new(name);
-    world.last_heard.insert(node.clone(), world.now);
+    world.last_contacts.insert(node.clone(), world.now);
     let (labels, pod_range) = (Default::default(), String::new());
     world.done(vec![Command::ObserveNode { node, labels, status, pod_range, merged: None }]);
     world.settle();
@@ -71,7 +71,7 @@ fn an_unknown_class_gets_a_warning() {
         super::guest::saying(&World::new(), state::MAIN_SOURCE, 'a', &files, &[]).warnings
     };
     assert_eq!(warnings("nginx"), []);
-    expect_test::expect!["admin.yaml:1: spec.ingressClassName: IngressClass nginx-internal does not exist, so every node serves Ingress default/admin to all its clients: add the class, or restrict the addresses with allowlist-source-range"].assert_eq(&warnings("nginx-internal")[0].to_string());
+    expect_test::expect!["admin.yaml:1: spec.ingressClassName: IngressClass nginx-internal does not exist, so every node serves Ingress default/admin to all clients: add the class, or restrict client addresses with allowlist-source-range"].assert_eq(&warnings("nginx-internal")[0].to_string());
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn default_ingress_class_exists_and_is_recreated() {
     assert!(world.view().get::<IngressClass>("", "mainstay").is_some());
 }
 
-/// What must not happen: a private key on a node that does not answer for Ingresses.
+/// A node that does not serve Ingresses must not receive a private key.
 #[test]
 fn only_ingress_nodes_receive_ingress_tls_secrets() {
     let mut world = World::new();
@@ -147,7 +147,7 @@ fn missing_or_invalid_tls_secret_emits_one_event_each() {
     let messages: Vec<String> = ours.filter_map(|(_, e)| e.message.clone()).collect();
     assert_eq!(messages.len(), 2, "{messages:?}");
     assert!(
-        messages.iter().any(|text| text.starts_with("Secret cert is not there: ")),
+        messages.iter().any(|text| text.starts_with("Secret cert not found: ")),
         "{messages:?}"
     );
 }

@@ -75,9 +75,9 @@ fn load_balancer_uses_node_addresses_with_one_service_per_port() {
     check(
         &world,
         expect![[r#"
-            a-later PortTaken: port 80/TCP of the nodes belongs to Service default/web
+            a-later PortTaken: port 80/TCP on the nodes is in use by Service default/web
             foreign 
-            kubelet PortTaken: port 10250/TCP of the nodes belongs to the agent
+            kubelet PortTaken: port 10250/TCP on the nodes is in use by the agent
             other 192.0.2.1 192.0.2.2
             web 192.0.2.1 192.0.2.2
         "#]],
@@ -101,7 +101,7 @@ fn load_balancer_uses_node_addresses_with_one_service_per_port() {
         expect![[r#"
             a-later 192.0.2.1
             foreign 
-            kubelet PortTaken: port 10250/TCP of the nodes belongs to the agent
+            kubelet PortTaken: port 10250/TCP on the nodes is in use by the agent
             other 
         "#]],
     );
@@ -113,7 +113,7 @@ fn load_balancer_uses_node_addresses_with_one_service_per_port() {
         expect![[r#"
             a-later 192.0.2.1
             foreign 
-            kubelet NoReadyNode: no node is ready to answer
+            kubelet NoReadyNode: no node is ready to receive traffic
             other 
         "#]],
     );
@@ -140,10 +140,10 @@ fn a_pool_gives_each_service_an_address() {
             a 192.0.2.12
             b 192.0.2.11
             c 192.0.2.10
-            d PoolExhausted: every address of the cluster's pool belongs to a Service
-            same PortTaken: port 80/TCP of 192.0.2.11 belongs to Service default/b
+            d PoolExhausted: all addresses in the cluster's pool are in use
+            same PortTaken: port 80/TCP on 192.0.2.11 is in use by Service default/b
             shares 192.0.2.11
-            wrong AddressNotInPool: 192.0.2.99 is not an address of the cluster's pool
+            wrong AddressNotInPool: 192.0.2.99 is not in the cluster's address pool
         "#]],
     );
     assert_eq!(world.full_pass(), Vec::<String>::new());
@@ -208,8 +208,8 @@ fn plan_warns_of_services_that_would_get_no_address() {
         found.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     };
     expect![[r#"
-        shop.yaml:7: spec.ports: port 80/TCP of the nodes belongs to Service default/web: Service default/a gets no address unless the cluster has a pool of them
-        shop.yaml:7: spec.ports: port 81/TCP of the nodes belongs to Service default/b: Service default/c gets no address unless the cluster has a pool of them"#]].assert_eq(&clashes(&world, &[]));
+        shop.yaml:7: spec.ports: port 80/TCP on the nodes is in use by Service default/web: Service default/a will not get an address unless the cluster has an address pool
+        shop.yaml:7: spec.ports: port 81/TCP on the nodes is in use by Service default/b: Service default/c will not get an address unless the cluster has an address pool"#]].assert_eq(&clashes(&world, &[]));
     let gone = [model::Key::of::<Service>("default", "web")];
     assert!(!clashes(&world, &gone).contains("default/a"));
     assert_eq!(crate::clashes(world.view(), &wanted[3..], &[]), []);
@@ -234,7 +234,7 @@ fn older_service_cannot_take_the_address_of_another() {
     check(
         &world,
         expect![[r#"
-            old PortTaken: port 80/TCP of 192.0.2.11 belongs to Service default/young
+            old PortTaken: port 80/TCP on 192.0.2.11 is in use by Service default/young
             young 192.0.2.11
         "#]],
     );
@@ -255,7 +255,7 @@ fn an_annotation_chooses_an_address_of_the_pool() {
         &world,
         expect![[r#"
             inside 192.0.2.11
-            outside 192.0.2.10AddressNotInPool: 198.51.100.1 is not in loadBalancer.pool of the servers, so the Service has another address
+            outside 192.0.2.10AddressNotInPool: 198.51.100.1 is not in the servers' loadBalancer.pool, so the Service was assigned a different address
         "#]],
     );
     assert_eq!(world.full_pass(), Vec::<String>::new());

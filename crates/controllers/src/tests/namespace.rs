@@ -108,8 +108,8 @@ fn every_namespace_has_the_root_ca_config_map() {
     assert_eq!(world.full_pass(), Vec::<String>::new());
 }
 
-/// The namespace waits for its last objects, and its conditions name them; finalizers of other
-/// programs stay.
+/// The namespace waits for its last objects, and its conditions list them; finalizers of other
+/// controllers stay.
 #[test]
 fn terminating_namespace_conditions_list_remaining_content_and_finalizers() {
     let mut world = World::new();

@@ -17,11 +17,11 @@ fn world(names: &[&str]) -> World {
     world
 }
 
-/// Lets time pass, in which only these nodes are heard.
-fn hear(world: &mut World, seconds: i64, names: &[&str]) {
+/// Advances time while only these nodes send heartbeats.
+fn record_message(world: &mut World, seconds: i64, names: &[&str]) {
     world.wait(seconds);
     for name in names {
-        world.last_heard.insert(NodeName::new(name), world.now);
+        world.last_contacts.insert(NodeName::new(name), world.now);
     }
     world.settle();
 }
@@ -35,26 +35,26 @@ fn ready_pods(world: &World) -> usize {
     world.all::<Pod>().iter().filter(|(_, p)| controller_core::pods::is_ready(p)).count()
 }
 
-/// A silent node gets taints, loses its pods after 300 seconds, and comes back.
+/// An unreachable node is tainted, loses its pods after 300 seconds, and recovers.
 #[test]
 fn unreachable_node_is_tainted_evicted_after_300_seconds_and_recovers() {
     let mut world = world(&["a", "b", "c"]);
     world.put(deployment("web", 3, "web:1", json!({})));
     world.roll();
     assert_eq!(ready_pods(&world), 3);
-    hear(&mut world, 40, &["a", "b"]);
+    record_message(&mut world, 40, &["a", "b"]);
     assert_eq!(ready(&world, "c"), "True");
-    hear(&mut world, 10, &["a", "b"]);
+    record_message(&mut world, 10, &["a", "b"]);
     assert_eq!(ready(&world, "c"), "Unknown");
     assert_eq!(world.taints("c"), UNREACHABLE);
     // The pods there get no requests any more, but are not replaced yet.
     assert_eq!((ready_pods(&world), world.all::<Pod>().len()), (2, 3));
-    hear(&mut world, 299, &["a", "b"]);
+    record_message(&mut world, 299, &["a", "b"]);
     assert_eq!(world.all::<Pod>().len(), 3);
-    hear(&mut world, 1, &["a", "b"]);
+    record_message(&mut world, 1, &["a", "b"]);
     assert_eq!(world.messages("TaintManagerEviction").len(), 1);
     assert_eq!(world.all::<Pod>().iter().filter(|(o, _)| !o.is_terminating()).count(), 3);
-    hear(&mut world, 5, &["a", "b", "c"]);
+    record_message(&mut world, 5, &["a", "b", "c"]);
     assert_eq!(ready(&world, "c"), "True");
     assert!(world.taints("c").is_empty());
     assert!(world.get::<Node>("c").metadata.annotations.as_ref().is_none_or(|a| a.is_empty()));
@@ -70,9 +70,9 @@ fn briefly_unreachable_node_keeps_its_pods() {
     world.put(deployment("web", 3, "web:1", json!({})));
     world.roll();
     let before = world.bound();
-    hear(&mut world, 60, &["a", "b"]);
+    record_message(&mut world, 60, &["a", "b"]);
     assert_eq!(ready_pods(&world), 2);
-    hear(&mut world, 30, &["a", "b", "c"]);
+    record_message(&mut world, 30, &["a", "b", "c"]);
     assert_eq!(ready_pods(&world), 3);
     assert_eq!(world.bound(), before);
 }
@@ -84,34 +84,34 @@ fn status_report_makes_an_unreachable_node_ready_again() {
     let mut world = world(&["a", "b", "c"]);
     world.put(deployment("web", 3, "web:1", json!({})));
     world.roll();
-    hear(&mut world, 60, &["a", "b"]);
+    record_message(&mut world, 60, &["a", "b"]);
     assert_eq!((ready(&world, "c"), ready_pods(&world)), ("Unknown".to_owned(), 2));
     world.node("c", "4", "8Gi");
-    hear(&mut world, 0, &["a", "b", "c"]);
+    record_message(&mut world, 0, &["a", "b", "c"]);
     assert_eq!((ready(&world, "c"), ready_pods(&world)), ("True".to_owned(), 3));
     assert!(world.taints("c").is_empty());
     assert_eq!(world.full_pass(), Vec::<String>::new());
 }
 
-/// A new leader has heard nobody yet. Must not happen: Services send traffic to the pods of a node
-/// that is long dead, each time that another server leads.
+/// No node has contacted a new leader yet. A leader change must not make Services send traffic to
+/// the pods of a long-dead node.
 #[test]
 fn unreachable_node_stays_unknown_after_a_leader_change() {
     let mut world = world(&["a", "b", "c"]);
     world.put(deployment("web", 3, "web:1", json!({})));
     world.roll();
-    hear(&mut world, 60, &["a", "b"]);
-    // For its deadlines, the node counts as heard when the leader took over.
+    record_message(&mut world, 60, &["a", "b"]);
+    // For its deadlines, the node is treated as last seen when the leader took over.
     world.unheard.insert(NodeName::new("c"));
-    hear(&mut world, 5, &["a", "b", "c"]);
+    record_message(&mut world, 5, &["a", "b", "c"]);
     assert_eq!((ready(&world, "c"), ready_pods(&world)), ("Unknown".to_owned(), 2));
     world.unheard.clear();
-    hear(&mut world, 5, &["a", "b", "c"]);
+    record_message(&mut world, 5, &["a", "b", "c"]);
     assert_eq!((ready(&world, "c"), ready_pods(&world)), ("True".to_owned(), 3));
 }
 
-/// When most nodes become silent at nearly the same time, the fault is elsewhere: no pods are
-/// evicted.
+/// When most nodes become unreachable at nearly the same time, the failure is elsewhere: no pods
+/// are evicted.
 #[test]
 fn no_pods_are_evicted_when_most_nodes_are_unreachable() {
     let mut world = world(&["a", "b", "c", "d", "e"]);
@@ -119,10 +119,10 @@ fn no_pods_are_evicted_when_most_nodes_are_unreachable() {
     world.roll();
     let start = world.now;
     for (i, name) in ["b", "c", "d", "e"].into_iter().enumerate() {
-        world.last_heard.insert(NodeName::new(name), Timestamp(start.0 + 1500 * i as i64));
+        world.last_contacts.insert(NodeName::new(name), Timestamp(start.0 + 1500 * i as i64));
     }
     for _ in 0..80 {
-        hear(&mut world, 5, &["a"]);
+        record_message(&mut world, 5, &["a"]);
         for name in ["b", "c", "d", "e"] {
             assert!(!world.taints(name).iter().any(|t| t.ends_with("NoExecute")));
         }
@@ -138,14 +138,14 @@ fn pods_are_never_evicted_from_the_only_node() {
     world.put(deployment("web", 1, "web:1", json!({})));
     world.roll();
     for _ in 0..100 {
-        hear(&mut world, 5, &[]);
+        record_message(&mut world, 5, &[]);
     }
     assert_eq!(world.taints("a"), [UNREACHABLE[0]]);
     assert!(world.messages("TaintManagerEviction").is_empty());
 }
 
-/// When two of many nodes become silent at the same time, their pods are evicted one node after the
-/// other.
+/// When two of many nodes become unreachable at the same time, their pods are evicted one node at a
+/// time.
 #[test]
 fn unreachable_nodes_are_tainted_no_execute_one_at_a_time() {
     let mut world = world(&["a", "b", "c", "d", "e"]);
@@ -153,11 +153,11 @@ fn unreachable_nodes_are_tainted_no_execute_one_at_a_time() {
         let execute = |n: &&str| world.taints(n).iter().any(|t| t.ends_with("NoExecute"));
         ["d", "e"].iter().filter(|n| execute(n)).count()
     };
-    hear(&mut world, 50, &["a", "b", "c"]);
+    record_message(&mut world, 50, &["a", "b", "c"]);
     assert_eq!(tainted(&world), 1);
-    hear(&mut world, 9, &["a", "b", "c"]);
+    record_message(&mut world, 9, &["a", "b", "c"]);
     assert_eq!(tainted(&world), 1);
-    hear(&mut world, 1, &["a", "b", "c"]);
+    record_message(&mut world, 1, &["a", "b", "c"]);
     assert_eq!(tainted(&world), 2);
 }
 
@@ -206,7 +206,7 @@ fn no_execute_taint_evicts_pods_that_do_not_tolerate_it() {
     assert!(world.get::<Pod>("patient").metadata.deletion_timestamp.is_some());
 }
 
-/// The time of the configuration counts for new pods that say none, at every server.
+/// On every server, the configured timeout applies to new pods that specify none.
 #[test]
 fn default_toleration_seconds_follow_the_lost_node_setting() {
     let seconds = |world: &World| {
@@ -230,7 +230,7 @@ fn default_toleration_seconds_follow_the_lost_node_setting() {
     world.roll();
     assert_eq!(seconds(&world), [40, 20], "its own for the one taint, the cluster's for the other");
     assert_eq!(world.full_pass(), Vec::<String>::new());
-    // With the usual time, nothing is left of the other.
+    // With the default timeout, no trace of the custom one remains.
     world.timing.lost_node_seconds = 300;
     world.work_queue = WorkQueue::default();
     world.roll();
@@ -248,7 +248,7 @@ fn pods_of_a_deleted_node_are_replaced_on_other_nodes() {
     world.put(deployment("web", 2, "web:1", json!({})));
     world.roll();
     world.delete::<Node>("", "b");
-    world.last_heard.remove(&NodeName::new("b"));
+    world.last_contacts.remove(&NodeName::new("b"));
     world.roll();
     let nodes: Vec<_> = world
         .all::<Pod>()

@@ -8,7 +8,7 @@ use state::{Command, Expect, Op, Part};
 
 use super::world::{World, pod};
 
-/// Two nodes, each with room for one pod with one CPU, and the kind PodGroup as the scheduler's
+/// Two nodes, each with capacity for one pod with one CPU, and the PodGroup kind as the scheduler
 /// plugins define it.
 fn world() -> World {
     let mut world = World::new();
@@ -68,18 +68,19 @@ fn pod_group_is_scheduled_all_or_nothing() {
     let mut world = world();
     world.put(member("p1"));
     world.settle();
-    expect!["PodGroup default/train is not there, and its pods wait for it."]
+    expect!["PodGroup default/train not found; its pods are waiting for it."]
         .assert_eq(&why(&world));
     group(&mut world, 3);
     world.settle();
-    expect!["PodGroup default/train starts 3 pods together, and has 1."].assert_eq(&why(&world));
+    expect!["PodGroup default/train requires 3 pods to start together, but has only 1."]
+        .assert_eq(&why(&world));
     world.put(member("p2"));
     world.put(member("p3"));
     world.settle();
-    expect!["PodGroup default/train starts 3 pods together, and has room for 2: 0/2 nodes are available: 2 Insufficient cpu."].assert_eq(&why(&world));
+    expect!["PodGroup default/train requires 3 pods to start together, but only 2 can be scheduled: 0/2 nodes are available: 2 Insufficient cpu."].assert_eq(&why(&world));
     assert_eq!(nodes(&world), [None, None, None], "none has taken room that it cannot use");
     assert_eq!(world.full_pass(), Vec::<String>::new());
-    // Other pods can use the room that the group does not take.
+    // Other pods can use the capacity that the group does not take.
     world.put(pod("other", "1", json!({})));
     world.settle();
     assert_eq!(nodes(&world).iter().flatten().count(), 1);
@@ -91,7 +92,7 @@ fn pod_group_is_scheduled_all_or_nothing() {
     assert_eq!(together, ["a", "b", "c"]);
 }
 
-/// Must not happen: a pod that replaces another pod waits for pods that have ended.
+/// A replacement pod must not wait for pods that have terminated.
 #[test]
 fn running_pod_group_schedules_replacement_pods_individually() {
     let mut world = world();

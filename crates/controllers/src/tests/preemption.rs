@@ -1,4 +1,4 @@
-//! Preemption: pods of higher priority for which no node has room.
+//! Preemption: higher-priority pods that fit on no node.
 
 use controller_core::pods::{condition, node};
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -31,10 +31,10 @@ fn higher_priority_pod_preempts_lower_priority_pods() {
     assert!(world.get::<Pod>("middle").metadata.deletion_timestamp.is_none());
     assert_eq!(nominated(&world, "high").as_deref(), Some("a"));
     let waits = condition(high, "PodScheduled").unwrap().message.clone().unwrap();
-    assert!(waits.ends_with("Pods of lower priority make room for it on node a."), "{waits}");
+    assert!(waits.ends_with("Preempting lower-priority pods on node a."), "{waits}");
     let uid = high.metadata.uid.clone().unwrap();
     assert_eq!(world.messages("Preempted"), [format!("Preempted by pod {uid} on node a")]);
-    // The controllers wait until the room is free, and no pod of lower priority gets it.
+    // The controllers wait until the capacity is free, and no lower-priority pod gets it.
     assert_eq!(world.full_pass(), Vec::<String>::new());
     world.put(with_priority("later", "1", 9));
     world.settle();
@@ -91,7 +91,7 @@ fn preemption_policy_never_evicts_nothing_and_reports_why() {
     );
 }
 
-/// A pod stops waiting for room on a node that accepts no new pods any more.
+/// A pod stops waiting for capacity on a node that no longer accepts new pods.
 #[test]
 fn nominated_node_is_cleared_when_the_node_is_cordoned() {
     let mut world = World::new();

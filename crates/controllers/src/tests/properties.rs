@@ -29,7 +29,7 @@ enum Step {
     Kill { pod: usize },
     /// A pod's node reports that nothing of the pod is left.
     Gone { pod: usize },
-    /// Time passes; one node may be silent.
+    /// Time passes; one node may be unreachable.
     Time { seconds: u8, silent: Option<usize> },
     /// The controllers run once, not until they settle.
     Round,
@@ -106,7 +106,7 @@ fn take(world: &mut World, step: Step) {
             world.wait(i64::from(seconds));
             for (i, name) in NODES.iter().enumerate() {
                 if silent != Some(i) {
-                    world.last_heard.insert(NodeName::new(name), world.now);
+                    world.last_contacts.insert(NodeName::new(name), world.now);
                 }
             }
         }
@@ -136,8 +136,8 @@ fn assert_not_overcommitted(world: &World) {
 proptest! {
     #![proptest_config(Config { cases: 24, failure_persistence: None, ..Config::default() })]
 
-    /// Planning only the affected objects comes to an end, and a full pass then has no more
-    /// commands. Agents that only get what changed have all that they need.
+    /// Reconciling only the affected objects terminates, and a full pass then has no more commands.
+    /// Agents that receive only the changes have every object they need.
     #[test]
     fn incremental_reconciliation_leaves_nothing_for_a_full_resync(steps in steps()) {
         let mut world = world();

@@ -1,6 +1,6 @@
 use admission::{
     rbac,
-    rbac::{What, Who},
+    rbac::{RbacUser, What},
 };
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use serde_json::json;
@@ -25,13 +25,13 @@ fn built_in_roles_and_bindings_are_recreated() {
     assert!(bound.iter().any(|(o, _)| o.key().name == "system:discovery"));
 }
 
-/// Must not happen: a Prometheus that may read mainstay's metrics, but not those with the names of
-/// Flux and Argo CD.
+/// A Prometheus that can read mainstay's metrics must also be able to read those with Flux and Argo
+/// CD names.
 #[test]
 fn monitoring_group_may_read_all_metrics_endpoints() {
     let world = World::new();
     let groups = ["system:monitoring".to_owned()];
-    let watcher = Who { name: "prometheus", groups: &groups };
+    let watcher = RbacUser { name: "prometheus", groups: &groups };
     let may = |path| rbac::may(world.view(), watcher, "get", What::Path(path));
     for path in ["/metrics", "/metrics/flux", "/metrics/argocd"] {
         assert!(may(path), "{path}");

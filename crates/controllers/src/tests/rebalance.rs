@@ -61,7 +61,7 @@ fn replicas_are_spread_over_nodes_that_joined_later() {
     assert_eq!(found(&world, false), Vec::<String>::new());
 }
 
-/// Must not happen: rebalancing interrupts a service without an explicit request.
+/// Rebalancing must not interrupt a service without an explicit request.
 #[test]
 fn single_replica_pod_is_moved_only_on_explicit_request() {
     let mut world = lopsided(&[("db", 1), ("mail", 1), ("shop", 1), ("wiki", 1)], &["b"]);
@@ -84,7 +84,7 @@ fn rebalance_respects_pdbs_and_skips_degraded_workloads() {
     world.settle();
     assert_eq!(
         found(&world, false),
-        ["wiki a → b", "web on a: its PodDisruptionBudget lets no pod go now"]
+        ["wiki a → b", "web on a: its PodDisruptionBudget currently allows no disruptions"]
     );
     let pod = world.bound().into_iter().find(|(key, _)| key.name.starts_with("wiki")).unwrap();
     world.report(&pod.0, false);
@@ -92,7 +92,7 @@ fn rebalance_respects_pdbs_and_skips_degraded_workloads() {
     assert_eq!(
         found(&world, false),
         [
-            "web on a: its PodDisruptionBudget lets no pod go now",
+            "web on a: its PodDisruptionBudget currently allows no disruptions",
             "Deployment default/wiki lacks a pod"
         ]
     );

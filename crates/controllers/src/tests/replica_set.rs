@@ -163,8 +163,8 @@ fn foreground_deletion_deletes_pods_and_orphan_deletion_keeps_them() {
     }
 }
 
-/// The namespace has room for two pods; the third is refused with Kubernetes' message, which the
-/// Deployment shows too.
+/// The namespace's quota allows two pods; the third is rejected with Kubernetes' message, which the
+/// Deployment also shows.
 #[test]
 fn exceeded_quota_blocks_pods_and_sets_the_replica_failure_condition() {
     let mut world = world();
@@ -202,7 +202,7 @@ fn exceeded_quota_blocks_pods_and_sets_the_replica_failure_condition() {
     assert_eq!((pods(&world), used(&world).as_str(), failure(&world)), (3, "3", None));
 }
 
-/// Two ReplicaSets with a common quota never exceed it, and both use its whole room.
+/// Two ReplicaSets that share a quota never exceed it, and together use all of it.
 #[test]
 fn replica_sets_that_share_a_quota_fill_it_and_no_more() {
     let mut world = world();

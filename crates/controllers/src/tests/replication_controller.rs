@@ -65,7 +65,7 @@ fn replication_controller_adopts_and_releases_pods_by_label() {
     assert!(uid.is_empty(), "{uid:?}");
 }
 
-/// The condition names pods that a quota refuses, and disappears when there is room.
+/// The condition reports pods that a quota rejects, and is removed when the quota allows them.
 #[test]
 fn exceeded_quota_sets_the_replica_failure_condition() {
     let mut world = world();

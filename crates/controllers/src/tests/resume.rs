@@ -1,5 +1,5 @@
-//! A cluster that goes on from a backup: what changed since the backup keeps running, and only what
-//! nobody wants is removed.
+//! A cluster that resumes from a backup: pods that changed since the backup keep running, and only
+//! unwanted pods are removed.
 
 use k8s_openapi::api::core::v1::{Node, Pod, Secret};
 use kinds::GitSource;
@@ -29,7 +29,8 @@ fn cluster(objects: Vec<Value>) -> World {
     world
 }
 
-/// The agents of both nodes report what runs in `lost`, as they do to a server of another cluster.
+/// The agents of both nodes report the pods running in `lost`, as they do to a server of another
+/// cluster.
 fn report(world: &mut World, lost: &World) {
     for name in ["a", "b"] {
         let (node, pods) = (NodeName::new(name), running(lost, name));
@@ -62,7 +63,7 @@ fn restore_keeps_pods_that_did_not_change_since_the_backup() {
     assert_eq!(world.messages("Kept"), Vec::<String>::new(), "State knows them already");
 }
 
-/// Must not happen: the cluster runs the version of its backup until the rollout was repeated.
+/// The cluster must not go back to the version in its backup and repeat the rollout.
 #[test]
 fn a_rollout_since_the_backup_is_not_repeated() {
     let saved = cluster(vec![web(3, "x")]);
@@ -88,7 +89,7 @@ fn a_rollout_since_the_backup_is_not_repeated() {
     }
 }
 
-/// Must not happen: State counts a pod that nobody runs, and its successor is stopped for it.
+/// State must not count a pod that no node runs and stop its successor instead.
 #[test]
 fn restore_adopts_the_replacement_of_a_pod_deleted_since_the_backup() {
     let saved = cluster(vec![web(4, "x"), pod("alone", "1", json!({})), job()]);
@@ -117,7 +118,7 @@ fn restore_adopts_the_replacement_of_a_pod_deleted_since_the_backup() {
     }
 }
 
-/// Must not happen: agents get what the backup says before the cluster knows what Git says.
+/// Agents must not receive the backup's state before the cluster has read Git.
 #[test]
 fn agents_wait_until_the_repository_is_read() {
     let mut saved = cluster(vec![web(2, "x")]);
@@ -129,7 +130,7 @@ fn agents_wait_until_the_repository_is_read() {
     world.settle();
     let mut homes = ["a", "b"].map(|name| {
         let mut home = NodeRejoin::of(&hello(name, "test"), "second");
-        assert!(home.is_asked(), "it comes from another cluster");
+        assert!(home.needs_survivor_report(), "it comes from another cluster");
         home.bring(1);
         home
     });
@@ -157,7 +158,7 @@ fn put_source(world: &mut World, observed: Option<&str>) {
     world.done(vec![Command::Write(vec![put(Part::Main), put(Part::Status)])]);
 }
 
-/// Must not happen: a token that was used up lets another machine in.
+/// A token that was already used must not let another host join.
 #[test]
 fn restore_drops_join_tokens_and_keeps_other_secrets() {
     let mut saved = cluster(vec![]);
@@ -175,7 +176,7 @@ fn restore_drops_join_tokens_and_keeps_other_secrets() {
     assert_eq!(names(&saved.resumed()), ["db"]);
 }
 
-/// Must not happen: a node that answers late is deleted with its labels and taints.
+/// A node that reconnects late must not be deleted along with its labels and taints.
 #[test]
 fn restore_does_not_delete_nodes_that_have_not_reconnected() {
     let saved = cluster(vec![web(2, "x")]);

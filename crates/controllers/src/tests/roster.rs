@@ -1,4 +1,5 @@
-//! Rosters of witnesses: when they are published and retired, and whom they let the leader replace.
+//! Witness rosters: when they are published and retired, and which pods they let the leader
+//! replace.
 
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use model::{Key, NodeName, Revision};
@@ -32,7 +33,7 @@ fn join(world: &mut World, nodes: &str) {
 }
 
 /// Lets time pass, in which these nodes are in contact and have the newest roster.
-fn hear(world: &mut World, nodes: &str, seconds: i64) {
+fn record_message(world: &mut World, nodes: &str, seconds: i64) {
     let (start, serial) = (world.now, roster::newest_serial(world.view()).unwrap_or(Revision(0)));
     world.live(seconds);
     for name in nodes.chars().map(|name| NodeName::new(&name.to_string())) {
@@ -68,40 +69,40 @@ fn node_is_outvoted_only_when_unreachable_nodes_are_not_a_majority() {
         ("abcd", "cd", true),
     ] {
         let mut world = world(nodes);
-        hear(&mut world, heard, 179);
+        record_message(&mut world, heard, 179);
         assert!(!is_outvoted(&world, "a"), "{heard} of {nodes}, too early");
-        hear(&mut world, heard, 1);
+        record_message(&mut world, heard, 1);
         assert_eq!(is_outvoted(&world, "a"), expected, "{heard} of {nodes}");
-        hear(&mut world, "", 15);
+        record_message(&mut world, "", 15);
         assert!(!is_outvoted(&world, "a"), "{heard} of {nodes}, whose contact has ended");
     }
 }
 
-/// Must not happen: new nodes outvote a majority that has never heard of them.
+/// New nodes must not outvote a majority that does not know about them.
 #[test]
 fn an_old_roster_stays_until_it_is_out_of_use_for_the_fencing_period() {
     let mut world = world("abc");
     join(&mut world, "defg");
-    hear(&mut world, "cdefg", 1000);
+    record_message(&mut world, "cdefg", 1000);
     assert_eq!(rosters(&world), ["abc", "abcdefg"]);
-    hear(&mut world, "bcdefg", 179);
+    record_message(&mut world, "bcdefg", 179);
     assert!(!is_outvoted(&world, "a"));
-    hear(&mut world, "bcdefg", 1);
+    record_message(&mut world, "bcdefg", 1);
     assert_eq!(rosters(&world), ["abcdefg"]);
     assert!(is_outvoted(&world, "a"));
 }
 
-/// The machine of a deleted node may still confirm for a node that has not heard of the deletion.
+/// The host of a deleted node may still confirm the lease of a node that has not seen the deletion.
 #[test]
 fn deleted_node_stays_in_the_roster_until_the_others_see_the_deletion() {
     let mut world = world("abc");
     world.delete::<Node>("", "b");
     world.settle();
-    hear(&mut world, "c", 1000);
+    record_message(&mut world, "c", 1000);
     assert!(!is_outvoted(&world, "a"));
     world.delete::<Node>("", "a");
     world.settle();
-    hear(&mut world, "c", 180);
+    record_message(&mut world, "c", 180);
     assert_eq!(rosters(&world), ["c"]);
 }
 
@@ -112,7 +113,7 @@ fn the_first_roster_waits_for_all_servers() {
     join(&mut world, "ab");
     assert_eq!(rosters(&world), [""; 0]);
     world.witnesses.may_publish = true;
-    hear(&mut world, "ab", 5);
+    record_message(&mut world, "ab", 5);
     assert_eq!(rosters(&world), ["ab"]);
 }
 
@@ -121,7 +122,7 @@ fn the_number_of_rosters_is_bounded() {
     let (mut world, nodes) = (world(""), "abcdefghijklmnopqr");
     nodes.chars().for_each(|name| join(&mut world, &name.to_string()));
     assert_eq!(rosters(&world).len(), 16);
-    hear(&mut world, nodes, 180);
-    hear(&mut world, nodes, 180);
+    record_message(&mut world, nodes, 180);
+    record_message(&mut world, nodes, 180);
     assert_eq!(rosters(&world), [nodes]);
 }

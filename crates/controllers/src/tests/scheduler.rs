@@ -21,7 +21,8 @@ fn bound_pod_gets_the_scheduled_event_and_condition() {
     assert_eq!(bound.unwrap().status, "True");
 }
 
-/// A pod without room has one event with the reason, and gets a node as soon as there is room.
+/// A pod that does not fit gets one event with the reason, and is scheduled as soon as capacity is
+/// free.
 #[test]
 fn unschedulable_pod_reports_why_and_is_bound_when_capacity_frees_up() {
     let mut world = World::new();
@@ -47,8 +48,8 @@ fn unschedulable_pod_reports_why_and_is_bound_when_capacity_frees_up() {
     assert_eq!(node_of(&world, "third").as_deref(), Some("c"));
 }
 
-/// Pods that are placed in one pass count for each other: they are spread, and never exceed the
-/// nodes' room.
+/// Pods placed in one pass take each other into account: they are spread, and never exceed the
+/// nodes' capacity.
 #[test]
 fn scheduling_pass_accounts_for_its_own_placements() {
     let mut world = World::new();

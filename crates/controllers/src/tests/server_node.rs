@@ -9,7 +9,7 @@ use crate::cluster::{
     agent_reports,
     assign::objects_for,
     mirror_pod::{PARTS, mirror},
-    server_node::{ServerMachine, heard, hide_former, make_room, show},
+    server_node::{ServerMachine, delete_server_node, heard, hide_former, show},
 };
 
 const SERVER: u64 = 7;
@@ -39,7 +39,7 @@ impl World {
 
     /// The first report of an agent.
     fn agent(&mut self, name: &str) {
-        let room = make_room(self.view(), &NodeName::new(name));
+        let room = delete_server_node(self.view(), &NodeName::new(name));
         self.done(room.into_iter().collect());
         self.node(name, "4", "8Gi");
         self.settle();
@@ -58,8 +58,8 @@ fn everywhere() -> Value {
     value
 }
 
-/// Must not happen: a pod waits for ever on a machine without an agent, even if the machine's
-/// taints were removed and the pod tolerates everything.
+/// A pod must not wait forever on a node without an agent, even if the node's taints were removed
+/// and the pod tolerates everything.
 #[test]
 fn server_without_an_agent_is_a_node_that_runs_no_pods() {
     let mut world = World::new();
@@ -124,13 +124,13 @@ fn server_does_not_take_the_node_name_of_another_machine() {
     let mut world = World::new();
     world.done(show(world.view(), SERVER, &machine("debian", "a"), &[SERVER], world.now).unwrap());
     let taken = show(world.view(), 8, &machine("debian", "b"), &[8], world.now).unwrap_err();
-    assert!(taken.to_string().contains("another machine is the node debian"), "{taken}");
+    assert!(taken.to_string().contains("node name debian is in use by another host"), "{taken}");
     let both = [SERVER, 8];
     let beside = show(world.view(), 8, &machine("debian", "a"), &both, world.now).unwrap();
     assert_eq!(beside, [], "two servers of one machine are one node");
 }
 
-/// Servers are heard through the log. The node of a server that is silent for too long is not
+/// Server liveness comes from Raft. The node of a server that is unreachable for too long is not
 /// ready.
 #[test]
 fn unreachable_server_node_is_not_ready() {
@@ -143,7 +143,7 @@ fn unreachable_server_node_is_not_ready() {
     for (silent, expect) in [(40, "True"), (51, "Unknown"), (0, "True")] {
         world.wait(60);
         let silence = [(SERVER, std::time::Duration::from_secs(silent))].into();
-        world.last_heard = heard(world.view(), 1, &silence, world.now);
+        world.last_contacts = heard(world.view(), 1, &silence, world.now);
         world.settle();
         assert_eq!(status(&world), expect, "silent for {silent} s");
     }
@@ -160,7 +160,7 @@ fn parts(world: &World) -> Vec<String> {
 }
 
 impl World {
-    /// Runs the leader's steps until the pods of mainstay's parts are complete.
+    /// Runs the leader's steps until all component pods exist.
     fn mirror(&mut self, answering: &[u64]) {
         let answering = answering.iter().copied().collect();
         for _ in 0..3 {
@@ -173,7 +173,8 @@ impl World {
     }
 }
 
-/// The pods of `kube-system` that tutorials expect exist, and are ready only if their part answers.
+/// The `kube-system` pods that tutorials expect exist, and are ready only if their component
+/// responds.
 #[test]
 fn system_components_are_shown_as_pods_in_kube_system() {
     let mut world = World::new();
@@ -202,8 +203,8 @@ fn system_components_are_shown_as_pods_in_kube_system() {
     assert_eq!(parts(&world), ["coredns-n1 true", "kube-proxy-n1 true"]);
 }
 
-/// Must not happen: the pod of a part takes room from other pods, counts in a quota, or reaches an
-/// agent, which would look for its image.
+/// A component pod must not take capacity from other pods, count toward a quota, or reach an agent,
+/// which would try to pull its image.
 #[test]
 fn system_component_pods_use_no_quota_and_are_not_sent_to_agents() {
     let mut world = World::new();
@@ -222,8 +223,8 @@ fn system_component_pods_use_no_quota_and_are_not_sent_to_agents() {
     assert!(sent.keys().all(|key| !key.is::<Pod>()), "{sent:?}");
 }
 
-/// A static pod of `kube-system` is a workload of its node: the pods of mainstay's parts neither
-/// replace its mirror, nor does its node remove them.
+/// A static pod in `kube-system` is a workload of its node: component pods do not replace its
+/// mirror pod, and its node does not remove them.
 #[test]
 fn static_pods_coexist_with_system_component_pods() {
     let mut world = World::new();

@@ -58,7 +58,7 @@ fn status(world: &mut World, name: &str, decided: &str) {
     world.apply(vec![Command::Write(vec![put])]);
 }
 
-/// The outcome of a request: the certificate's terms, the reason of the refusal, or nothing.
+/// The outcome of a request: the certificate's terms, the reason for the rejection, or nothing.
 fn outcome(signer: &str, body: &str, usages: &[&str], decided: &str) -> String {
     let mut world = World::new();
     ask(&mut world, "r", signer, body, usages, decided);
@@ -93,12 +93,12 @@ fn each_signer_signs_only_approved_csrs_that_meet_its_rules() {
         jane of ["dev", "ops", "on-call"], [], ["client auth"], 3600 s
         nothing
         nothing
-        refused: usages must be "client auth" and may be "digital signature" and "key encipherment" beside it
+        refused: usages must include "client auth", and may otherwise include only "digital signature" and "key encipherment"
         refused: subject organization is not system:nodes
-        refused: a node's client certificate has no subject alternative names
+        refused: a node client certificate must not have subject alternative names
         system:node:n1 of ["system:nodes"], ["n1", "10.0.0.1"], ["digital signature", "server auth"], 3600 s
-        refused: usages must be "server auth" and may be "digital signature" and "key encipherment" beside it
-        refused: only DNS names and addresses are allowed as alternative names
+        refused: usages must include "server auth", and may otherwise include only "digital signature" and "key encipherment"
+        refused: only DNS names and IP addresses are allowed as subject alternative names
         nothing
     "#]]
     .assert_eq(&lines.map(|line| line + "\n").concat());

@@ -1,4 +1,4 @@
-//! StatefulSets: stable names, numbers and volumes, one pod for each number, in order.
+//! StatefulSets: stable names, ordinals and volumes, one pod per ordinal, in order.
 
 use controller_core::pods;
 use delivery::{side_effects, unpushed};
@@ -115,7 +115,7 @@ fn pods_start_in_order_and_terminate_in_reverse_order() {
     assert_eq!(running(&world), ["db-0 db:1"]);
 }
 
-/// What must not happen: scaling down takes the last good copy while others do not work.
+/// Scaling down must not remove the last healthy replica while others are unhealthy.
 #[test]
 fn scale_down_waits_while_several_pods_are_unready() {
     let mut world = world();
@@ -148,7 +148,7 @@ fn pod_gets_its_ordinal_hostname_subdomain_and_labels() {
     assert_eq!(labels["controller-revision-hash"], revision.as_str());
 }
 
-/// An update starts with the highest number, and leaves the numbers below the partition.
+/// An update starts with the highest ordinal, and skips the ordinals below the partition.
 #[test]
 fn rolling_update_goes_from_the_highest_ordinal_down_to_the_partition() {
     let mut world = world();
@@ -214,7 +214,7 @@ fn update_honors_on_delete_and_max_unavailable() {
     assert_eq!(running(&world), ["-db-0 db:2", "-db-1 db:1"]);
 }
 
-/// The next pod of a number is created only after the last one has ended completely.
+/// The next pod for an ordinal is created only after the previous one has fully terminated.
 #[test]
 fn at_most_one_pod_exists_per_ordinal() {
     let mut world = world();
@@ -246,8 +246,9 @@ fn pod_rejected_by_its_node_is_replaced_after_a_delay() {
     assert!(pods::is_ready(world.get::<Pod>("db-0")));
 }
 
-/// The pods of a silent node are given up after six minutes; by then its agent has stopped them. A
-/// pod with a shorter toleration is evicted earlier, but its replacement waits for that time too.
+/// The pods of an unreachable node are removed after six minutes; by then its agent has stopped
+/// them. A pod with a shorter toleration is evicted earlier, but its replacement also waits that
+/// long.
 #[test]
 fn pod_on_an_unreachable_node_is_replaced_only_after_fencing() {
     let mut world = world();
@@ -265,7 +266,7 @@ fn pod_on_an_unreachable_node_is_replaced_only_after_fencing() {
             world.wait(1);
             let now = world.now;
             world
-                .last_heard
+                .last_contacts
                 .iter_mut()
                 .filter(|(n, _)| **n != silent)
                 .for_each(|(_, at)| *at = now);
@@ -336,7 +337,7 @@ fn scale_down_by_an_hpa_deletes_no_pvc() {
     assert_eq!((running(&world).len(), claims(&world).len()), (2, 3));
     expect![[r#"
         [
-            "claim data-db-2 is retained despite whenScaled: Delete, because an autoscaler never deletes data; delete it with kubectl if its data are not needed",
+            "PVC data-db-2 is retained despite whenScaled: Delete, because an autoscaler never deletes data; delete it with kubectl if its data is not needed",
         ]
     "#]].assert_debug_eq(&world.messages("ClaimRetained"));
     world.edit::<StatefulSet>("db", |set| set["spec"]["replicas"] = 0.into());
@@ -361,11 +362,11 @@ fn removing_an_hpa_is_refused_if_it_would_delete_pvcs() {
     let refusal = |replicas: i32, scaler: &str| {
         side_effects::lost_claims(world.view(), &key, &commit(&world, 'b', replicas, scaler).wanted)
     };
-    expect!["without HorizontalPodAutoscaler default/db, StatefulSet default/db gets the replicas of db.yaml:1, which deletes PersistentVolumeClaim default/data-db-1 (whenScaled: Delete): commit a larger number first, or set whenScaled: Retain"].assert_eq(&refusal(1, "").unwrap());
+    expect!["without HorizontalPodAutoscaler default/db, StatefulSet default/db would scale to the replica count in db.yaml:1, which deletes PersistentVolumeClaim default/data-db-1 (whenScaled: Delete): commit a higher count first, or set whenScaled: Retain"].assert_eq(&refusal(1, "").unwrap());
     assert_eq!((refusal(3, ""), refusal(1, &autoscaler(9).to_string())), (None, None));
 }
 
-/// Git may still win over such a commit, and the pods would return without their data.
+/// The remote may still override such a commit, and the pods would return without their data.
 #[test]
 fn unpushed_commit_deletes_no_pvc() {
     let mut world = world();
@@ -384,7 +385,7 @@ fn unpushed_commit_deletes_no_pvc() {
     assert_eq!((running(&world).len(), claims(&world).len()), (2, 3));
     expect![[r#"
         [
-            "claim data-db-2 is retained despite whenScaled: Delete, because no data are deleted while commits are not pushed; delete it with kubectl if its data are not needed",
+            "PVC data-db-2 is retained despite whenScaled: Delete, because data is never deleted while there are unpushed commits; delete it with kubectl if its data is not needed",
         ]
     "#]].assert_debug_eq(&world.messages("ClaimRetained"));
     let pushed = commit(&world, 'c', 1);
@@ -393,7 +394,8 @@ fn unpushed_commit_deletes_no_pvc() {
     assert_eq!(claims(&world), ["data-db-0", "data-db-2"]);
 }
 
-/// Who commits a smaller number is asked before data are deleted, as for a claim of its own.
+/// A commit that lowers the replica count needs approval before data is deleted, as when it deletes
+/// a PVC directly.
 #[test]
 fn scale_down_commit_that_deletes_pvcs_needs_approval() {
     let mut world = world();

@@ -1,4 +1,4 @@
-//! Claims and their volumes.
+//! PVCs and their volumes.
 
 use k8s_openapi::api::{
     core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod},
@@ -47,7 +47,7 @@ pub(super) fn user(name: &str, claim: &str) -> Value {
     pod(name, "1", json!({ "volumes": volumes }))
 }
 
-/// The node's agent reports these volume folders.
+/// The node's agent reports these volume directories.
 pub(super) fn hold(world: &mut World, node: &str, folders: &[String]) {
     let status = world.get::<Node>(node).status.clone();
     let mut status = serde_json::to_value(status).unwrap();
@@ -112,8 +112,8 @@ fn pvc_is_provisioned_on_the_node_of_its_first_consumer() {
     assert!(world.full_pass().is_empty(), "{:?}", world.full_pass());
 }
 
-/// A folder can fill its disk unless the file system holds it to a size, and the claim says which
-/// of the two it is.
+/// A directory can fill its disk unless the file system enforces a size limit, and the PVC reports
+/// which is the case.
 #[test]
 fn pvc_condition_reports_when_its_size_is_not_enforced() {
     let mut world = World::new();
@@ -145,9 +145,9 @@ fn pvc_condition_reports_when_its_size_is_not_enforced() {
         messages(&world)
     };
     let why = "the file system at / is not mounted with prjquota";
-    let text = format!("node a does not hold the claim to its size: {why}");
+    let text = format!("node a does not enforce the size of this PVC: {why}");
     assert_eq!(report("False", why), [text]);
-    assert_eq!(report("True", "no claim can hold more than its size"), Vec::<String>::new());
+    assert_eq!(report("True", "PVC sizes are enforced"), Vec::<String>::new());
     assert!(world.full_pass().is_empty(), "{:?}", world.full_pass());
 }
 
@@ -265,14 +265,14 @@ fn pending_pod_reports_why_its_pvc_is_unbound() {
     world.settle();
     assert_eq!(
         waits(&world),
-        "0/1 nodes are available: pod has unbound immediate PersistentVolumeClaims (data: there is \
-         no StorageClass \"gp2\")."
+        "0/1 nodes are available: pod has unbound immediate PersistentVolumeClaims (data: StorageClass \"gp2\" \
+         not found)."
     );
     let object = world.view().object(&Key::of::<PersistentVolumeClaim>("default", "data"));
     assert_eq!(
         fault(world.view(), object.unwrap()).unwrap(),
-        "storageclass.storage.k8s.io \"gp2\" not found; there are: local. Name one of them or none, \
-         or add a StorageClass \"gp2\" with provisioner: local.mainstay.io"
+        "storageclass.storage.k8s.io \"gp2\" not found; available: local. Specify one of them, omit the class, or \
+         add a StorageClass \"gp2\" with provisioner: local.mainstay.io"
     );
     world.put(json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": "gp2" },
@@ -295,8 +295,8 @@ fn pvc_binds_to_data_left_on_a_node_by_a_previous_cluster() {
     world.settle();
     assert_eq!((on(&world, "one"), state(&world, "data").1), ("b".into(), "pvc-of-old".into()));
     assert_ne!(state(&world, "fresh").1, "pvc-of-old");
-    let found = "Found the data of claim PersistentVolumeClaim default/data again: volume \
-                 pvc-of-old";
+    let found =
+        "Recovered the existing data of PersistentVolumeClaim default/data as volume pvc-of-old";
     assert!(world.messages("ProvisioningSucceeded").contains(&found.to_owned()));
 }
 

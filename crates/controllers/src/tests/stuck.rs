@@ -1,6 +1,6 @@
 //! Whether pods can still come up: by restarts, pulls and missing objects.
 
-use delivery::hopeless::{Outlook, outlook};
+use delivery::hopeless::{ReadinessForecast, outlook};
 use k8s_openapi::api::core::v1::{Event, PodStatus};
 use kinds::Commit;
 use model::{CommitId, Key};
@@ -26,8 +26,8 @@ fn waiting(reason: &str, restarts: i32) -> PodStatus {
     container(json!({ "waiting": { "reason": reason, "message": "m" } }), restarts)
 }
 
-/// The judgement of a pod with this status, this many seconds after it got its node, and after this
-/// many failed pulls.
+/// The evaluation of a pod with this status, this many seconds after it was scheduled, and after
+/// this many failed pulls.
 fn judge(status: PodStatus, seconds: i64, pulls: usize) -> String {
     let mut world = World::new();
     world.node("a", "8", "8Gi");
@@ -50,9 +50,11 @@ fn judge(status: PodStatus, seconds: i64, pulls: usize) -> String {
     world.wait(seconds);
     let object = world.view().object(&key).unwrap();
     match outlook(world.view(), &[object], &world.inputs()) {
-        Outlook::Open(None) => "open".to_owned(),
-        Outlook::Open(Some(at)) => format!("open, again in {} s", at.since(world.now).as_secs()),
-        Outlook::Hopeless { reason, text } => format!("{reason}: {text}"),
+        ReadinessForecast::Open(None) => "open".to_owned(),
+        ReadinessForecast::Open(Some(at)) => {
+            format!("open, again in {} s", at.since(world.now).as_secs())
+        }
+        ReadinessForecast::Hopeless { reason, text } => format!("{reason}: {text}"),
     }
 }
 
@@ -64,15 +66,15 @@ fn stuck_rollout_fails_at_the_restart_pull_or_time_limit() {
     let running = |n| container(json!({ "running": {} }), n);
     for (status, seconds, pulls, expected) in [
         (crash(3), 500, 0, "open"),
-        (crash(4), 0, 0, "CrashLoopBackOff: given up after 4 restarts"),
+        (crash(4), 0, 0, "CrashLoopBackOff: gave up after 4 restarts"),
         // Between two crashes the pod is running, but still in its crash loop.
-        (running(4), 0, 0, "CrashLoopBackOff: given up after 4 restarts"),
+        (running(4), 0, 0, "CrashLoopBackOff: gave up after 4 restarts"),
         (running(0), 5000, 0, "open"),
         (pull(), 500, 3, "open"),
-        (pull(), 0, 4, "ImagePullBackOff: given up after 4 pulls"),
+        (pull(), 0, 4, "ImagePullBackOff: gave up after 4 failed pulls"),
         (config(), 0, 0, "open, again in 60 s"),
         (config(), 59, 0, "open, again in 1 s"),
-        (config(), 60, 0, "CreateContainerConfigError: given up after 60 seconds"),
+        (config(), 60, 0, "CreateContainerConfigError: gave up after 60 seconds"),
         (waiting("ContainerCreating", 0), 5000, 0, "open"),
     ] {
         assert_eq!(judge(status, seconds, pulls), expected);

@@ -2,7 +2,10 @@
 //! replaced, and no pod runs twice.
 
 use controller_core::survivors::Survivors;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::{
+    apps::v1::ReplicaSet,
+    core::v1::{Node, Pod},
+};
 use model::{
     Key, NodeName, Object, Revision, Timestamp,
     session::{Hello, Survivor},
@@ -137,36 +140,42 @@ fn surviving_pod_that_no_longer_matches_is_not_adopted() {
     let on_a = running(&old(both()), "a").len();
     assert!(on_a > 1, "the test needs some");
     check(both(), nothing, on_a, "");
-    check(vec![web(4, "y"), alone()], nothing, 1, "there is no ReplicaSet default/web-");
-    check(vec![web(1, "x"), alone()], nothing, 2, "asks for another pod, or for no more of them");
-    check(vec![web(4, "x")], nothing, on_a - 1, "there is no Pod default/alone");
+    let set = old(both()).all::<ReplicaSet>()[0].0.key().to_string();
+    check(vec![web(4, "y"), alone()], nothing, 1, &format!("{set} no longer exists"));
+    check(
+        vec![web(1, "x"), alone()],
+        nothing,
+        2,
+        "specifies a different pod or needs no more pods",
+    );
+    check(vec![web(4, "x")], nothing, on_a - 1, "Pod default/alone no longer exists");
     let changed = pod("alone", "2", json!({}));
-    check(vec![web(4, "x"), changed], nothing, on_a - 1, "Pod default/alone asks for another");
+    check(vec![web(4, "x"), changed], nothing, on_a - 1, "Pod default/alone specifies a different");
     check(
         both(),
         |s| s.status.pod_ip = Some("10.244.9.2".into()),
         0,
-        "its address is not of the node's pod range",
+        "its IP address is outside the node's pod CIDR",
     );
     let elsewhere = |s: &mut Survivor| {
         let mut value = s.pod.value();
         value["spec"]["nodeName"] = "b".into();
         s.pod = Object::from_value(&value).unwrap();
     };
-    check(both(), elsewhere, 0, "its address is not of");
-    // Must not happen: a node that changes the rights of its pods.
+    check(both(), elsewhere, 0, "its IP address is outside");
+    // A node must not be able to change the privileges of its pods.
     let grown = |s: &mut Survivor| {
         let mut value = s.pod.value();
         value["spec"]["serviceAccountName"] = "admin".into();
         s.pod = Object::from_value(&value).unwrap();
     };
-    check(both(), grown, 0, "asks for another pod");
+    check(both(), grown, 0, "specifies a different pod");
     let named = |s: &mut Survivor| {
         let mut value = s.pod.value();
         value["metadata"]["name"] = "../../README".into();
         s.pod = Object::from_value(&value).unwrap();
     };
-    check(both(), named, 0, "asks for another pod");
+    check(both(), named, 0, "specifies a different pod");
     let of_a_job = |s: &mut Survivor| {
         let mut value = s.pod.value();
         value["metadata"]["ownerReferences"] = json!([{
@@ -174,7 +183,7 @@ fn surviving_pod_that_no_longer_matches_is_not_adopted() {
         }]);
         s.pod = Object::from_value(&value).unwrap();
     };
-    check(both(), of_a_job, 0, "pods of Jobs are not kept");
+    check(both(), of_a_job, 0, "Job pods are never adopted");
     let ended = |s: &mut Survivor| s.status.phase = Some("Failed".into());
     check(both(), ended, 0, "");
 }
@@ -223,7 +232,12 @@ fn scheduling_waits_for_nodes_of_the_previous_cluster_to_rejoin() {
     world.settle();
     assert!(bound(&world).is_empty());
     let why = world.messages("AwaitingNodes").concat();
-    assert!(why.contains("waits for what still runs on b, c, d of the cluster before"), "{why}");
+    assert!(
+        why.contains(
+            "waiting for pods of the previous cluster that may still be running on b, c, d, until"
+        ),
+        "{why}"
+    );
     assert_eq!(world.full_pass(), Vec::<String>::new(), "who waits is settled");
     world.live(119);
     world.settle();
@@ -237,7 +251,7 @@ fn scheduling_waits_for_nodes_of_the_previous_cluster_to_rejoin() {
     assert!(world.view().get::<Node>("", "c").is_some());
 }
 
-/// A node that the earlier cluster had lost may still run a pod that may exist only once.
+/// A node that the previous cluster had lost may still be running an at-most-one pod.
 #[test]
 fn stateful_set_pods_also_wait_for_lost_nodes_of_the_previous_cluster() {
     let mut world = World::new();
@@ -251,7 +265,12 @@ fn stateful_set_pods_also_wait_for_lost_nodes_of_the_previous_cluster() {
     let before = names(&world);
     assert!(before.len() == 1 && before[0].starts_with("web-"), "{before:?}");
     let why = world.messages("AwaitingNodes").concat();
-    assert!(why.contains("waits for what still runs on lost of the cluster before"), "{why}");
+    assert!(
+        why.contains(
+            "waiting for pods of the previous cluster that may still be running on lost, until"
+        ),
+        "{why}"
+    );
     world.live(179);
     assert_eq!(names(&world), before);
     world.live(600);
@@ -280,17 +299,16 @@ pub(super) fn hello(node: &str, cluster: &str) -> Hello {
 /// Applies the proposed commands until there are no more; returns the next step after them.
 pub(super) fn next(world: &mut World, home: &mut NodeRejoin, rested: &SettledView) -> Next {
     loop {
-        let times = (world.now, 120);
         let survivors = world.survivors.clone();
-        match home.next(world.view(), rested, &survivors, times) {
+        match home.next(world.view(), rested, &survivors, world.now, 120) {
             Next::Propose(commands) => world.done(commands),
             next => return next,
         }
     }
 }
 
-/// Must not happen: an agent gets an empty assignment before the decision on its pods, or gets no
-/// assignment at all.
+/// An agent must not receive an empty assignment before the decision on its pods, and must
+/// eventually receive one.
 #[test]
 fn rejoining_agent_gets_its_assignment_only_after_adoption_is_decided() {
     let old = old(vec![web(4, "x")]);

@@ -6,7 +6,7 @@ use std::{
 use delivery::{
     candidate::{Candidate, Facts},
     intake, source_order, units,
-    units::{Folder, Tip, TipOutcome, UnitPlan},
+    units::{SourceDirectory, Tip, TipOutcome, UnitPlan},
 };
 use expect_test::{Expect, expect};
 use kinds::{CommitSpec, GitSource, GitSourceSpec};
@@ -41,9 +41,9 @@ fn world(more: Value) -> World {
     world
 }
 
-/// A folder with a manifest, or with a kustomization that uses the folder `base`.
-fn folder(path: &str, base: Option<&str>, is_built: bool) -> Arc<Folder> {
-    Arc::new(Folder {
+/// A directory with a manifest, or with a kustomization that uses the directory `base`.
+fn folder(path: &str, base: Option<&str>, is_built: bool) -> Arc<SourceDirectory> {
+    Arc::new(SourceDirectory {
         is_used: true,
         built: is_built.then(|| format!("apps/{path}")).into_iter().collect(),
         names: base.map(|base| format!("apps/{base}")).into_iter().collect(),
@@ -75,7 +75,7 @@ fn look(world: &mut World, tip: &Tip) -> String {
     }
     let lines = text(&problems);
     let ended =
-        units::ended(world.view(), "team", (&tip.commit, world.now), TipOutcome::Seen(problems))
+        units::ended(world.view(), "team", &tip.commit, world.now, TipOutcome::Seen(problems))
             .unwrap();
     ended.into_iter().for_each(|command| world.done(vec![command]));
     lines
@@ -160,12 +160,12 @@ fn directories_with_manifests_are_units_except_kustomize_bases() {
     check(&[("base", None, true), ("x", Some("base"), true)], &["x"]);
     // A base that uses another base.
     check(&[("b", None, true), ("m", Some("b"), true), ("x", Some("m"), true)], &["x"]);
-    // Two folders that use each other are both units, so that the mistake is reported.
+    // Two directories that use each other are both units, so that the error is reported.
     check(&[("a", Some("b"), true), ("b", Some("a"), true)], &["a", "b"]);
-    // A folder without a kustomization is a unit of its own, even when another one uses a file of
-    // it.
+    // A directory without a kustomization is its own unit, even when another one uses one of its
+    // files.
     check(&[("a", None, false), ("x", Some("a"), true)], &["a", "x"]);
-    let empty = BTreeMap::from([("docs".to_owned(), Arc::new(Folder::default()))]);
+    let empty = BTreeMap::from([("docs".to_owned(), Arc::new(SourceDirectory::default()))]);
     assert!(Tip { folders: empty, ..tip('b', &[]) }.units().is_empty());
 }
 
@@ -180,7 +180,7 @@ fn units_inherit_the_spec_of_their_source() {
         "reference": {}, "prune": {},
     });
     assert_eq!(serde_json::to_value(spec_of(&world, "team-a")).unwrap(), expected);
-    // The same folders again give no commands.
+    // The same directories again produce no commands.
     assert!(
         units::plan(world.view(), "team", &tip('b', &["a", "b"]), world.now)
             .unwrap()
@@ -222,10 +222,10 @@ fn files_and_directories_that_cannot_be_units_are_reported() {
     let mut found = tip('c', &["a", "b", "No_Name"]);
     found.beside = vec!["apps/loose.yaml".to_owned(), "apps/kustomization.yaml".to_owned()];
     expect![[r#"
-        apps/loose.yaml:1: is beside the folders in apps, which are the units of the source team, and is not read: move it into one of them
-        apps/kustomization.yaml:1: makes one of the folders in apps, which the source team takes each by itself: take it away, or take `atomic: unit` out of the source
-        apps/No_Name: its unit would be the source team-No_Name, which is not the name of an object: rename the folder to lower-case letters, digits, `-` and `.`
-        apps/b: its unit would be the source team-b, which Git names (team-b.yaml:3): rename one of them
+        apps/loose.yaml:1: is not read because it is outside the directories in apps, which are the units of source team: move it into one of them
+        apps/kustomization.yaml:1: combines the directories in apps, which source team applies as separate units: remove this file, or remove `atomic: unit` from the source
+        apps/No_Name: its unit would be named team-No_Name, which is not a valid object name: rename the directory using only lowercase letters, digits, `-` and `.`
+        apps/b: its unit would be named team-b, which is already a source defined in Git (team-b.yaml:3): rename one of them
     "#]]
     .assert_eq(&look(&mut world, &found));
     assert_eq!(names(&world), ["team-a"]);
@@ -249,21 +249,21 @@ fn files_and_directories_that_cannot_be_units_are_reported() {
     let spec = GitSourceSpec::default();
     let main = intake::candidate(world.view(), &spec, facts, &manifests, None, Vec::new());
     expect![[r#"
-        s.yaml:1: team-a is a unit of the source team: take another name
+        s.yaml:1: team-a is a unit of source team: use a different name
     "#]]
     .assert_eq(&text(&main.problems));
-    // With far too many folders, the existing units keep running.
+    // With far too many directories, the existing units keep running.
     let many: Vec<String> = (0..=units::UNITS_MAX).map(|i| format!("f{i}")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).chain(["a"]).collect();
     let problems = look(&mut world, &tip('e', &many));
     assert!(
-        problems.starts_with("apps: has 2002 folders that would be units, more than 2000"),
+        problems.starts_with("apps: has 2002 unit directories, more than the limit of 2000"),
         "{problems}"
     );
     assert_eq!(names(&world), ["team-a"]);
 }
 
-/// Checks which units are left when folders are deleted, and the problems of the tip.
+/// Checks which units remain when directories are deleted, and the problems of the tip.
 fn check_prune(more: Value, trailer: Option<&str>, stay: &[&str], left: &[&str], expect: Expect) {
     let mut world = world(more);
     filled(&mut world, 'b', &[("a", 4), ("b", 2), ("c", 1)]);
@@ -289,7 +289,7 @@ fn removing_a_directory_prunes_its_unit_subject_to_the_prune_guard() {
         &["c"],
         &all,
         expect![[r#"
-            the commit deletes 8 of 10 objects, more than 50 %: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push (the folders of team-a, team-b are gone)
+            the commit deletes 8 of 10 objects, more than 50%: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push (the directories of team-a, team-b were removed)
         "#]],
     );
     check_prune(json!({}), Some("yes"), &["c"], &all[2..], expect![""]);
@@ -306,7 +306,7 @@ fn removing_a_directory_prunes_its_unit_subject_to_the_prune_guard() {
         &[],
         &all,
         expect![[r#"
-            the commit holds no object, and 10 are live: an empty tree never deletes; check branch and path, or delete the objects one by one (the folders of team-a, team-b, team-c are gone)
+            the commit contains no objects, but the cluster has 10: an empty tree is never used for pruning; check the branch and path, or delete the objects individually (the directories of team-a, team-b, team-c were removed)
         "#]],
     );
     // Without pruning the unit is deleted, and its objects stay without a source.
@@ -324,7 +324,7 @@ fn removing_a_directory_prunes_its_unit_subject_to_the_prune_guard() {
     assert!(world.view().head_of("team-a").is_none());
 }
 
-/// Must not happen: a folder that is deleted during a freeze takes its objects with it.
+/// Deleting a directory during a freeze must not delete its objects.
 #[test]
 fn freeze_of_a_source_blocks_changes_and_deletion_of_its_units() {
     let mut world = world(json!({}));
@@ -341,7 +341,9 @@ fn freeze_of_a_source_blocks_changes_and_deletion_of_its_units() {
     assert_eq!(changes.held.map(|hold| hold.freeze).as_deref(), Some("audit"));
     let problems = look(&mut world, &tip('c', &["a"]));
     assert!(
-        problems.starts_with("team-b: its folder is gone, and the freeze audit holds it"),
+        problems.starts_with(
+            "team-b: its directory was removed, but deleting the unit is blocked by freeze audit"
+        ),
         "{problems}"
     );
     assert_eq!(names(&world), ["team-a", "team-b"]);
@@ -369,7 +371,7 @@ fn candidate_of_main(world: &World, objects: &[Value]) -> Candidate {
     intake::candidate(world.view(), &spec, facts, &manifests, None, Vec::new())
 }
 
-/// Must not happen: an object is deleted and created again because its file moved.
+/// An object must not be deleted and recreated because its file moved.
 #[test]
 fn object_moved_between_units_is_not_recreated() {
     let mut world = world(json!({}));
@@ -381,7 +383,7 @@ fn object_moved_between_units_is_not_recreated() {
     let wants = candidate(&world, "team-b", 'c', &[("maps.yaml", both.clone())]);
     let taken = units::claims(world.view(), &wants, &names).unwrap();
     assert_eq!(taken, BTreeSet::from([key("a-0")]));
-    // A unit that is not part of this look, or that has another mistake, takes over no objects.
+    // A unit that is not part of this sync, or that has another error, takes over no objects.
     assert_eq!(units::claims(world.view(), &wants, &BTreeSet::new()), None);
     let bad = [("maps.yaml", both.clone()), ("bad.yaml", "kind: Nonsense\n".to_owned())];
     let bad = candidate(&world, "team-b", 'c', &bad);
@@ -394,7 +396,7 @@ fn object_moved_between_units_is_not_recreated() {
     let wants = candidate(&world, "team-b", 'c', &[("maps.yaml", both)]);
     take(&mut world, &wants);
     assert_eq!(holder(&world, "a-0").as_deref(), Some("team-b"));
-    // A renamed folder: the old unit is deleted once the new one has taken over its objects.
+    // A renamed directory: the old unit is deleted once the new one has taken over its objects.
     let next = Tip {
         trailers: vec![("Prune-Approved".into(), "yes".into())],
         ..tip('d', &["a", "bb", "c"])
@@ -425,13 +427,13 @@ fn a_source_is_ready_when_its_units_are() {
     world.settle();
     let condition = ready(&world, "team");
     let words =
-        "False UnitsNotReady: 1 of 2 units are ready; team-a: ccccccc was refused: bad.yaml:1";
+        "False UnitsNotReady: 1 of 2 units are ready; team-a: ccccccc was rejected: bad.yaml:1";
     assert!(condition.starts_with(words), "{condition}");
     let status = &world.view().get::<GitSource>("", "team").unwrap().status;
     let tip = id('c').to_string();
     assert_eq!(status.admitted_commit.as_ref(), Some(&tip));
     assert_eq!(status.units.as_ref().map(|u| (u.count, u.ready)), Some((2, 1)));
-    // The same refusal at a later tip needs no new record; another refusal does.
+    // The same rejection at a later tip needs no new record; a different rejection does.
     let again = candidate(&world, "team-a", 'd', &[("bad.yaml", "kind: Nonsense\n".to_owned())]);
     assert!(units::is_known(world.view(), &again, true));
     assert!(!units::is_known(world.view(), &again, false));
@@ -442,12 +444,8 @@ fn a_source_is_ready_when_its_units_are() {
     assert!(units::is_known(world.view(), &maps('d'), true));
     // No unit uses a tip with a missing signature.
     let problem = Problem { message: "is signed by nobody".to_owned(), ..Problem::default() };
-    let ended = units::ended(
-        world.view(),
-        "team",
-        (&id('e'), world.now),
-        TipOutcome::Refused(vec![problem]),
-    );
+    let ended =
+        units::ended(world.view(), "team", &id('e'), world.now, TipOutcome::Refused(vec![problem]));
     world.done(ended.unwrap().into_iter().collect());
     world.settle();
     let condition = ready(&world, "team");
@@ -470,16 +468,13 @@ fn depends_on_can_name_a_whole_source_or_a_single_unit() {
     let waits = |world: &World, name: &str, digit| {
         source_order::waits_for(world.view(), name, &id(digit)).unwrap_or_default()
     };
-    assert_eq!(
-        waits(&world, "y", 'b'),
-        "bbbbbbb waits for the source team-b, which does not exist"
-    );
+    assert_eq!(waits(&world, "y", 'b'), "bbbbbbb waits for source team-b, which does not exist");
     filled(&mut world, 'b', &[("a", 1), ("b", 1)]);
     assert_eq!((waits(&world, "x", 'b'), waits(&world, "y", 'b')), (String::new(), String::new()));
-    // Sources keep their order for each push, even if the first one's folder did not change.
+    // Sources keep their order for each push, even if the first one's directory did not change.
     assert_eq!(
         waits(&world, "y", 'c'),
-        "ccccccc waits for the source team-b, which has not seen it yet"
+        "ccccccc waits for source team-b, which has not fetched this commit yet"
     );
     let bad = candidate(&world, "team-a", 'c', &[("bad.yaml", "kind: Nonsense\n".to_owned())]);
     refuse(&mut world, &bad);
@@ -488,13 +483,13 @@ fn depends_on_can_name_a_whole_source_or_a_single_unit() {
     assert_eq!(waits(&world, "y", 'c'), "");
     let reason = waits(&world, "x", 'c');
     assert!(
-        reason.starts_with("ccccccc waits for the source team, which is not ready: team-a: "),
+        reason.starts_with("ccccccc waits for source team, which is not ready: team-a: "),
         "{reason}"
     );
 }
 
-/// Must not happen: two sources wait for each other for ever because one of them depends on a unit
-/// of the other.
+/// Two sources must not wait for each other forever because one of them depends on a unit of the
+/// other.
 #[test]
 fn depends_on_naming_a_unit_is_checked_for_missing_sources_and_cycles() {
     let mut world = World::new();
@@ -526,7 +521,7 @@ fn depends_on_naming_a_unit_is_checked_for_missing_sources_and_cycles() {
         "",
         ", dependsOn: [teams-a]",
         expect![[r#"
-            s.yaml:6: spec.dependsOn: x waits for the source teams-a, which does not exist: add it
+            s.yaml:6: spec.dependsOn: x depends on source teams-a, which does not exist: add it
         "#]],
     );
     check(
@@ -534,7 +529,7 @@ fn depends_on_naming_a_unit_is_checked_for_missing_sources_and_cycles() {
         ", dependsOn: [x]",
         ", dependsOn: [team-a]",
         expect![[r#"
-            s.yaml:1: spec.dependsOn: team waits for x waits for team: these sources wait for each other: remove one `dependsOn`
+            s.yaml:1: spec.dependsOn: team waits for x waits for team: dependency cycle between sources: remove one `dependsOn`
         "#]],
     );
 }

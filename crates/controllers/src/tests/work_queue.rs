@@ -9,15 +9,16 @@ use state::{ClusterConfig, Command, Entry, HISTORY_MAX, State};
 use super::world::{World, deployment};
 use crate::{WorkQueue, work_queue::ROUND_COMMANDS_MAX};
 
-/// The agenda of a new leader plans every object once, then only those that changed or are due.
+/// The work queue of a new leader reconciles every object once, then only those that changed or are
+/// due.
 #[test]
 fn round_reconciles_only_changed_or_requeued_objects() {
-    let (last_heard, unheard, timing) = (BTreeMap::new(), BTreeSet::new(), Timing::default());
+    let (last_contacts, unheard, timing) = (BTreeMap::new(), BTreeSet::new(), Timing::default());
     let (survivors, pool) = (Survivors::default(), Pool::default());
     let witnesses = controller_core::Witnesses::default();
     let at = |now| Inputs {
         now: Timestamp(now),
-        last_heard: &last_heard,
+        last_contacts: &last_contacts,
         unheard: &unheard,
         witnesses: &witnesses,
         leads_since: Timestamp(0),
@@ -42,7 +43,7 @@ fn round_reconciles_only_changed_or_requeued_objects() {
     );
     // No command was applied, so no object changed and none is planned again.
     assert!(work_queue.round(state.view(), &at(0)).is_empty());
-    // A refused command is repeated after a while, the others are not.
+    // A rejected command is retried after a while; the others are not.
     work_queue.refused(&planned[0], Timestamp(0));
     assert_eq!(work_queue.wake_at(), Some(Timestamp(5000)));
     assert!(work_queue.round(state.view(), &at(4999)).is_empty());
@@ -53,8 +54,8 @@ fn round_reconciles_only_changed_or_requeued_objects() {
     assert_eq!(WorkQueue::default().round(state.view(), &at(0)), planned);
 }
 
-/// Must not happen: a large commit is planned in one round, so that all of its commands are in
-/// memory at once and the history forgets changes that the next round needs.
+/// A large commit must not be reconciled in one round: all of its commands would be in memory at
+/// once, and the history would drop changes that the next round needs.
 #[test]
 fn large_commit_is_reconciled_in_bounded_rounds() {
     const WORKLOADS: usize = ROUND_COMMANDS_MAX + 100;

@@ -22,7 +22,7 @@ use state::{
 
 use crate::{CONTROLLERS, WorkQueue, resume, survivors::Patience};
 
-/// Most rounds until the controllers settle; more means that controllers undo each other's work.
+/// Maximum rounds until the controllers settle; more means that controllers undo each other's work.
 const ROUNDS_MAX: usize = 300;
 
 /// One of so many entries is applied in two ways, which takes most of the time of these tests.
@@ -41,7 +41,7 @@ pub(super) struct World {
     sound: View,
     pub(super) work_queue: WorkQueue,
     pub(super) now: Timestamp,
-    pub(super) last_heard: BTreeMap<NodeName, Timestamp>,
+    pub(super) last_contacts: BTreeMap<NodeName, Timestamp>,
     pub(super) unheard: BTreeSet<NodeName>,
     pub(super) witnesses: controller_core::Witnesses,
     pub(super) timing: Timing,
@@ -66,7 +66,7 @@ impl World {
             sound: View::default(),
             work_queue: WorkQueue::default(),
             now: Timestamp(1_700_000_000_000),
-            last_heard: BTreeMap::new(),
+            last_contacts: BTreeMap::new(),
             unheard: BTreeSet::new(),
             witnesses: controller_core::Witnesses::default(),
             timing: Timing::default(),
@@ -88,7 +88,7 @@ impl World {
         world
     }
 
-    /// A cluster that goes on from this State, in which new objects have other uids.
+    /// A cluster that resumes from this State, in which new objects have different uids.
     pub(super) fn resumed(&self) -> Self {
         let mut world = self.clone();
         world.state = State::resumed(self.view(), "second", self.now);
@@ -109,7 +109,7 @@ impl World {
     pub(super) fn inputs(&self) -> Inputs<'_> {
         Inputs {
             now: self.now,
-            last_heard: &self.last_heard,
+            last_contacts: &self.last_contacts,
             unheard: &self.unheard,
             witnesses: &self.witnesses,
             leads_since: self.now,
@@ -131,7 +131,7 @@ impl World {
         if !self.entries.is_multiple_of(COMPARE_EVERY) {
             return self.state.apply(Entry::new(id, self.now, commands));
         }
-        // What an entry does to State never depends on who merges its objects.
+        // An entry's effect on State never depends on where its objects are merged.
         let mut other = self.state.clone();
         let merged = Draft::new(commands.clone()).entry(self.view(), id, self.now, LOG_VERSION);
         let same = other.apply(merged);
@@ -162,7 +162,7 @@ impl World {
     pub(super) fn step(&mut self) -> bool {
         let inputs = Inputs {
             now: self.now,
-            last_heard: &self.last_heard,
+            last_contacts: &self.last_contacts,
             unheard: &self.unheard,
             witnesses: &self.witnesses,
             leads_since: self.now,
@@ -212,10 +212,10 @@ impl World {
         self.now = self.now.plus_seconds(seconds);
     }
 
-    /// Lets time pass while every node is heard.
+    /// Advances time while every node sends heartbeats.
     pub(super) fn live(&mut self, seconds: i64) {
         self.wait(seconds);
-        self.last_heard.values_mut().for_each(|at| *at = self.now);
+        self.last_contacts.values_mut().for_each(|at| *at = self.now);
     }
 
     /// Stores an object as the API would, with admission and defaults.
@@ -242,7 +242,7 @@ impl World {
         self.done(vec![Command::Write(vec![op])]);
     }
 
-    /// Admits a commit with exactly these objects, each in a file of its own.
+    /// Applies a commit with exactly these objects, each in its own file.
     pub(super) fn commit(&mut self, digit: char, objects: Vec<Value>, deadline: Option<i64>) {
         let commit = CommitId::parse(&digit.to_string().repeat(40)).unwrap();
         let mut record = kinds::Commit::named(commit.as_str());
@@ -289,7 +289,7 @@ impl World {
         self.done(vec![Command::Adopt(Box::new(adopt))]);
     }
 
-    /// Adds a ready node that is heard.
+    /// Adds a ready, reachable node.
     pub(super) fn node(&mut self, name: &str, cpu: &str, memory: &str) {
         let since = self.now.to_time();
         let status = json!({
@@ -300,7 +300,7 @@ impl World {
             }],
         });
         let labels = [("kubernetes.io/hostname".to_owned(), name.to_owned())].into();
-        self.last_heard.insert(NodeName::new(name), self.now);
+        self.last_contacts.insert(NodeName::new(name), self.now);
         let node = NodeName::new(name);
         self.done(vec![Command::ObserveNode {
             node,
@@ -352,7 +352,7 @@ impl World {
         }
     }
 
-    /// The node of a pod refuses it; returns the pod's key and uid.
+    /// The node of a pod rejects it; returns the pod's key and uid.
     pub(super) fn refuse(&mut self, key: &Key) -> (Key, String) {
         let status = PodStatus {
             phase: Some("Failed".to_owned()),

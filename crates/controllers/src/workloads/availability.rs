@@ -15,7 +15,7 @@ pub(super) struct Availability {
     pub(super) available: usize,
     /// Whether a rolling update still has pods to replace.
     pub(super) has_outdated: bool,
-    /// Most pods that a rolling update may make unavailable.
+    /// Maximum pods that a rolling update may make unavailable.
     pub(super) max_unavailable: usize,
 }
 
@@ -45,7 +45,7 @@ impl Availability {
         }
         let minimum = self.desired.saturating_sub(self.max_unavailable).max(1);
         let (status, reason, message) = if is_complete || is_updating && self.available >= minimum {
-            ("False", "RollingUpdate", "A rolling update replaces pods within its limit.")
+            ("False", "RollingUpdate", "A rolling update is replacing pods within its limit.")
         } else {
             ("True", "MinimumReplicasUnavailable", "Too few pods are available.")
         };

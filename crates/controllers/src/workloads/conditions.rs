@@ -1,8 +1,8 @@
-//! Conditions that several kinds of workloads share: their pods are refused, or they wait for other
-//! objects.
+//! Conditions that several kinds of workloads share: their pods are rejected, or they are waiting
+//! for other objects.
 //!
-//! The conditions of all workloads have the same fields; this module uses the type of a
-//! ReplicaSet's conditions.
+//! The conditions of all workloads have the same fields; this module uses the ReplicaSet condition
+//! type.
 
 use admission::Refusal;
 use controller_core::condition::WAITING;
@@ -10,7 +10,7 @@ use k8s_openapi::api::apps::v1::ReplicaSetCondition as Condition;
 use model::Timestamp;
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The condition of a workload whose pods are refused.
+/// The condition of a workload whose pods are rejected.
 pub(super) const FAILURE: &str = "ReplicaFailure";
 
 /// Converts conditions into the type of another kind.
@@ -21,12 +21,12 @@ where
 {
     let value = serde_json::to_value(conditions?).unwrap_or_default();
     let read = serde_json::from_value(value);
-    Some(read.unwrap_or_else(|e| panic!("the conditions of two workloads differ: {e}")))
+    Some(read.unwrap_or_else(|e| panic!("workload condition types are incompatible: {e}")))
 }
 
-/// Sets or removes the condition that pods are refused; returns whether it changed. A message that
-/// differs only in the pod's name is not a change, since each refused pod has another name.
-pub(super) fn set_refusal_condition(
+/// Sets or removes the condition that pods are rejected; returns whether it changed. A message that
+/// differs only in the pod's name is not a change, since each rejected pod has a different name.
+pub(super) fn set_rejection_condition(
     conditions: &mut Option<Vec<Condition>>,
     refused: Option<&Refusal>,
     now: Timestamp,

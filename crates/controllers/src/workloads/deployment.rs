@@ -37,7 +37,7 @@ pub(super) const NAME: &str = "deployment-controller";
 const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
 const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
 const MOST: &str = "deployment.kubernetes.io/max-replicas";
-/// Most bytes of the annotation `revision-history`, as in Kubernetes; the oldest revisions are
+/// Maximum bytes of the `revision-history` annotation, as in Kubernetes; the oldest revisions are
 /// dropped.
 const REVISION_HISTORY_BYTES_MAX: usize = 2000;
 /// Annotations of a Deployment that its ReplicaSets do not get.
@@ -236,7 +236,7 @@ impl<'a> Rollout<'a> {
         self.sets.iter().map(Set::size).sum()
     }
 
-    /// The reason why the rollout has to wait; `None` when it may go on.
+    /// The reason why the rollout has to wait; `None` when it can continue.
     fn held(&self) -> Option<String> {
         let started = self.new.is_some_and(|new| self.sets[new].size() > 0);
         match started {
@@ -346,9 +346,9 @@ impl<'a> Rollout<'a> {
         counted || pods.any(|o| o.view::<Pod>().is_some_and(|pod| !pods::is_over(pod)))
     }
 
-    /// The size of a ReplicaSet and its available pods. The status may be older than the size and
-    /// the pods, so the least of the three numbers counts: an old status never leads to the
-    /// deletion of a pod.
+    /// The size of a ReplicaSet and its available pods. The status may lag behind the size and the
+    /// pods, so the smallest of the three numbers is used: a stale status never causes a pod to be
+    /// deleted.
     fn share(&self, set: &Set<'_>) -> Share {
         let uid = set.object.map(Object::uid).unwrap_or_default();
         let ready = |o: &&Object| {
@@ -482,8 +482,7 @@ impl<'a> Rollout<'a> {
         before != size
     }
 
-    /// Applies a new desired number of pods: to the only active ReplicaSet, or in proportion to
-    /// several.
+    /// Applies a new replica count: to the only active ReplicaSet, or proportionally to several.
     fn scale_all(&mut self) {
         let active: Vec<usize> =
             (0..self.sets.len()).filter(|i| self.sets[*i].size() > 0).collect();
@@ -601,8 +600,8 @@ pub(crate) fn same_template(set: &ReplicaSet, template: &PodTemplateSpec) -> boo
 
 fn copied_annotations(deployment: &Deployment) -> BTreeMap<String, String> {
     let all = deployment.metadata.annotations.iter().flatten();
-    // The annotations about the Deployment's place in Git do not apply to its ReplicaSets, and
-    // change with every commit of its file.
+    // The annotations about the Deployment's location in Git do not apply to its ReplicaSets, and
+    // change with every commit to its file.
     let copied = |name: &str| !NOT_COPIED.contains(&name) && !name.starts_with("mainstay.io/");
     all.filter(|(n, _)| copied(n)).map(|(n, v)| (n.clone(), v.clone())).collect()
 }

@@ -1,10 +1,10 @@
-//! PodDisruptionBudgets: the number of their pods that may be evicted now
+//! PodDisruptionBudgets: how many of their pods may be evicted now
 //! (kubernetes.io/docs/concepts/workloads/pods/disruptions).
 //!
-//! An eviction lowers `status.disruptionsAllowed` by one and notes its pod in the status. This
-//! fails if the budget changed after the eviction read it. This controller then counts the pods
-//! again. A noted pod counts as gone until it is deleted, or until it has existed for longer than
-//! an eviction takes.
+//! An eviction decrements `status.disruptionsAllowed` and records its pod in the status. This fails
+//! if the budget changed after the eviction read it. This controller then recounts the pods. A
+//! recorded pod is treated as disrupted until it is deleted, or until it has existed for longer
+//! than an eviction takes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +23,8 @@ use state::{Change, View};
 
 use super::rollout;
 
-/// Seconds for which a pod with a noted eviction counts as gone. After that its deletion counts as
-/// failed, as in Kubernetes.
+/// Seconds for which a pod with a recorded eviction is treated as disrupted. After that its
+/// deletion is considered failed, as in Kubernetes.
 const EVICTION_SECONDS_MAX: i64 = 120;
 
 /// Maintains the status of every PodDisruptionBudget.
@@ -197,7 +197,8 @@ fn expected(view: &View, guarded: &[(&Object, &Pod)]) -> Result<i32, String> {
     let mut scales: BTreeMap<String, i32> = BTreeMap::new();
     for (object, _) in guarded.iter().filter(|(o, _)| o.controller_uid().is_some()) {
         let scale = controller(view, object);
-        // The Deployment's number counts, not that of its ReplicaSets: an update has several.
+        // The Deployment's replica count applies, not that of its ReplicaSets: during an update
+        // there are several.
         let scale = scale.map(|set| controller(view, set).unwrap_or(set));
         let scale = scale.and_then(|o| Some((o.uid().to_owned(), replicas(o)?)));
         let name = &object.key().name;

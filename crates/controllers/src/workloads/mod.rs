@@ -1,8 +1,8 @@
 //! Workloads: Deployments, ReplicaSets, DaemonSets, StatefulSets, Jobs, CronJobs and disruption
 //! budgets.
 //!
-//! Like Kubernetes' controllers, they decide which pods should exist. Never here: the choice of a
-//! pod's node.
+//! Like Kubernetes' controllers, they decide which pods should exist. They do not choose a pod's
+//! node.
 
 pub mod autoscaler;
 pub mod rollout;

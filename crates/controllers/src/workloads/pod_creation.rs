@@ -15,11 +15,10 @@ use state::View;
 
 use super::storage_quota;
 
-/// Most pods that one step creates or deletes, as in Kubernetes; the next step handles further
-/// ones.
+/// Maximum pods that one step creates or deletes, as in Kubernetes; the next step continues.
 pub(super) const BURST_MAX: usize = 500;
 
-/// The number of created pods, and the reason why further ones were refused.
+/// The number of created pods, and the reason why further ones were rejected.
 #[derive(Debug, Default)]
 pub(super) struct CreationResult {
     pub(super) count: usize,
@@ -27,9 +26,9 @@ pub(super) struct CreationResult {
     pub(super) refused: Option<Refusal>,
 }
 
-/// Creates a pod for each item of `wanted`, until the step is full or a pod is refused, because the
-/// next pod would be refused too. `prefix` returns the start of the pod's name; `pod` creates the
-/// pod from the item and the name.
+/// Creates a pod for each item of `wanted`, until the step is full or a pod is rejected, because
+/// the next pod would be rejected too. `prefix` returns the prefix of the pod's name; `pod` creates
+/// the pod from the item and the name.
 pub(super) fn make<W>(
     view: &View,
     owner: &Object,
@@ -69,9 +68,9 @@ pub(super) fn make<W>(
     made
 }
 
-/// Admits an object that a controller creates, with the rules for objects of users, and charges it
-/// in the `ledger`. The template is not validated again, even if it would be refused today: it was
-/// valid when its owner was admitted.
+/// Admits an object that a controller creates, with the same rules as for user objects, and charges
+/// it in the `ledger`. The template is not validated again, even if it would be rejected today: it
+/// was valid when its owner was admitted.
 pub(crate) fn admitted<T>(
     view: &View,
     typed: &T,

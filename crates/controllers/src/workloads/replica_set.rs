@@ -28,13 +28,13 @@ use state::{Change, View};
 
 use super::{
     availability::Availability,
-    conditions::{FAILURE, recast, set_refusal_condition},
+    conditions::{FAILURE, recast, set_rejection_condition},
     owners, pod_creation,
     pod_creation::{BURST_MAX, CreationResult, pod_of},
 };
 
-/// Seconds until refused pods are tried again, even if nothing in their namespace changed.
-pub(super) const REFUSED_SECONDS: i64 = 60;
+/// Seconds until rejected pods are retried, even if nothing in their namespace changed.
+pub(super) const REJECTED_RETRY_SECONDS: i64 = 60;
 
 /// Maintains the number of pods of every ReplicaSet.
 pub(crate) const CONTROLLER: Controller = controller_of::<ReplicaSet>();
@@ -118,14 +118,14 @@ fn touched<T: Replicas>(change: &Change, view: &View) -> BTreeSet<Key> {
         return view.of_kind(&kind, Some(&change.key.name)).map(|o| o.key().clone()).collect();
     }
     if !change.key.is::<Pod>() {
-        return refused_by::<T>(change, view);
+        return owners_to_retry::<T>(change, view);
     }
     let selector = |of: &T| of.as_set().spec.selector.clone();
     owners::touched_by::<T>(change, view, selector)
 }
 
-/// The objects whose refused pods may be admitted after a change.
-fn refused_by<T: Replicas>(change: &Change, view: &View) -> BTreeSet<Key> {
+/// The objects whose rejected pods may be admitted after a change.
+fn owners_to_retry<T: Replicas>(change: &Change, view: &View) -> BTreeSet<Key> {
     let waits = |of: &T| {
         let set = of.as_set();
         let status = set.status.as_ref();
@@ -158,7 +158,7 @@ fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileRe
     let claimed = owners::claim::<Pod>(view, object, &set.spec.selector, &mut batch);
     let terminating = claimed.iter().filter(|(o, p)| o.is_terminating() && !pods::is_over(p));
     let terminating = count(terminating.count());
-    let (refused, next_removal) = remove_refused(&claimed, inputs.now, &mut batch);
+    let (refused, next_removal) = remove_rejected(&claimed, inputs.now, &mut batch);
     let mut active: Vec<_> =
         claimed.into_iter().filter(|(o, pod)| pods::is_active(o, pod)).collect();
     let mut made = CreationResult::default();
@@ -184,7 +184,7 @@ fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileRe
     }
     let (mut status, mut wake_at) =
         status(object, set, &active, made.count, terminating, inputs.now);
-    if set_refusal_condition(&mut status.conditions, made.refused.as_ref(), inputs.now)
+    if set_rejection_condition(&mut status.conditions, made.refused.as_ref(), inputs.now)
         && let Some(refused) = &made.refused
     {
         batch.warning(object, T::NAME, "FailedCreate", format!("Error creating: {refused}"));
@@ -195,7 +195,7 @@ fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileRe
     let needed = if is_alone { number(set.spec.replicas.unwrap_or(1)) } else { 0 };
     Availability::strict(needed, number(status.available_replicas.unwrap_or(0)))
         .record(&mut status.conditions, inputs.now);
-    let retry = made.refused.map(|_| inputs.now.plus_seconds(REFUSED_SECONDS));
+    let retry = made.refused.map(|_| inputs.now.plus_seconds(REJECTED_RETRY_SECONDS));
     wake_at = wake_at.into_iter().chain(retry).chain(next_removal).min();
     let status = T::own_fields(status);
     if set.status.as_ref() != Some(&status) {
@@ -204,9 +204,9 @@ fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileRe
     batch.into_result(wake_at)
 }
 
-/// Deletes the pods whose replacement is due after their nodes refused them. Returns the number of
-/// refused pods that stay for now, and the time at which the next of them is deleted.
-fn remove_refused(
+/// Deletes the pods whose replacement is due after their nodes rejected them. Returns the number of
+/// rejected pods that stay for now, and the time at which the next of them is deleted.
+fn remove_rejected(
     pods: &[(&Object, Pod)],
     now: Timestamp,
     batch: &mut Batch,

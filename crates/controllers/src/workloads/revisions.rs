@@ -25,8 +25,8 @@ use super::owners;
 
 /// The label of a revision with its own hash.
 const HASH_LABEL: &str = "controller.kubernetes.io/hash";
-/// Most characters of the owner's name in a revision's name, which with the hash is also the value
-/// of a label: at most 63 characters.
+/// Maximum characters of the owner's name in a revision's name, which with the hash is also a label
+/// value: at most 63 characters.
 const PREFIX_MAX: usize = 52;
 
 /// The owner of the versions.

@@ -1,8 +1,8 @@
 //! Stops workloads from adding pods when State has reached the storage quota.
 //!
-//! A full cluster must still replace lost pods, and finish or revert a rollout. So a workload gets
-//! one pod at a time for as long as its pods start. The nodes bound the number of those; what has
-//! no bound is pods that wait, and finished pods of Jobs.
+//! A full cluster must still replace lost pods, and finish or revert a rollout. A workload
+//! therefore gets one pod at a time for as long as its pods start. The nodes bound the number of
+//! those; pending pods and finished Job pods are unbounded.
 
 use admission::Refusal;
 use controller_core::{batch::Batch, pods};
@@ -10,10 +10,9 @@ use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use model::Object;
 use state::View;
 
-const WHY: &str = "the cluster has reached its storage quota (raft.stateMebibytesMax): scale down \
-                   or delete what is not needed";
+const WHY: &str = "the cluster has reached its storage quota (raft.stateMebibytesMax); scale down or delete unneeded objects";
 
-/// Refuses the pod `name` if the step must not add it to the pods of `owner`.
+/// Rejects the pod `name` if the step must not add it to the pods of `owner`.
 pub(super) fn check(view: &View, owner: &Object, name: &str, step: &Batch) -> Result<(), Refusal> {
     if step.reaches_quota() && (step.creates::<Pod>() || has_idle_pod(view, owner)) {
         let (resource, name) = ("pods".to_owned(), name.to_owned());

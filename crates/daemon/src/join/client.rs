@@ -3,25 +3,25 @@
 
 use std::{sync::Arc, time::Duration};
 
-use pki::{AskError, AskLimits};
+use pki::{HttpRequestError, RequestLimits};
 use rustls::ClientConfig;
 use serde::{Serialize, de::DeserializeOwned};
 use server::LEADER_HEADER;
 
 use crate::error::Error;
 
-/// The limits of an answer. The answer takes long when the log admits a new server meanwhile, which
-/// may copy a snapshot; it holds only certificates and a configuration.
-const LIMITS: AskLimits = AskLimits {
+/// Response limits. A response can be slow while Raft adds a new server, which may copy a snapshot.
+/// It contains only certificates and a configuration.
+const LIMITS: RequestLimits = RequestLimits {
     connect: Duration::from_secs(10),
     answer: Duration::from_secs(300),
     bytes: 1 << 20,
 };
 
-/// How often a request is sent on to another server.
+/// Maximum number of redirects to another server.
 const HOPS_MAX: usize = 4;
 
-/// The address of a server, and the TLS settings by which both sides trust each other.
+/// The address of a server, and the TLS settings for mutual trust.
 pub struct JoinClient {
     /// The server, `host:port`.
     pub address: String,
@@ -40,7 +40,7 @@ impl JoinClient {
         Ok(Self { address: address.to_owned(), tls })
     }
 
-    /// Sends a request, to the leader when the first server does not lead.
+    /// Sends a request, following redirects to the leader.
     pub async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -60,9 +60,9 @@ impl JoinClient {
     }
 
     async fn once(&self, address: &str, path: &str, body: Vec<u8>) -> Result<Answer, Error> {
-        let unreachable = |e: AskError| match e {
-            AskError::Malformed(_) => Error::InvalidInput(e.to_string()),
-            AskError::Unreachable(_) | AskError::Unanswered(_) => {
+        let unreachable = |e: HttpRequestError| match e {
+            HttpRequestError::Malformed(_) => Error::InvalidInput(e.to_string()),
+            HttpRequestError::Unreachable(_) | HttpRequestError::Unanswered(_) => {
                 Error::Unreachable { address: address.to_owned(), cause: e }
             }
         };

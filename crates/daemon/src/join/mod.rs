@@ -12,6 +12,6 @@ pub struct JoinCredentials<'a> {
     pub server: &'a str,
     /// The join token.
     pub token: &'a str,
-    /// The hash of the CA's key, by which the machine recognises the server.
+    /// The hash of the CA key, used to verify the server.
     pub ca_hash: &'a str,
 }

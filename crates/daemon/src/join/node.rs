@@ -5,7 +5,7 @@ use std::path::Path;
 use config::AgentConfig;
 use model::NodeName;
 use pki::{CertifiedKey, KeyFiles, Request};
-use server::{JoinAnswer, JoinRequest, JoinRole, PKI, join_path};
+use server::{JoinRequest, JoinResponse, JoinRole, PKI, join_path};
 
 use super::{JoinCredentials, client::JoinClient};
 use crate::{
@@ -32,7 +32,7 @@ pub async fn join(
         role: JoinRole::Node(node.clone()),
     };
     let path = join_path(&host::machine_id(), replace);
-    let answer: JoinAnswer = JoinClient::pinned(server, ca_hash)?.post(&path, &body).await?;
+    let answer: JoinResponse = JoinClient::pinned(server, ca_hash)?.post(&path, &body).await?;
     host::create_private_dir(dir)?;
     config.node = Some(node.to_string());
     for address in answer.servers {
@@ -44,8 +44,8 @@ pub async fn join(
     host::write(&dir.join(CONFIG), text.as_bytes())?;
     let issued = CertifiedKey { certificate: answer.certificate, key: request.key };
     keys.replace_issued("node", &issued)?;
-    // Written last: while the CA certificate of the old cluster is there, a join that broke off can
-    // be repeated.
+    // Written last: as long as the old cluster's CA certificate is present, an interrupted join can
+    // be retried.
     keys.write_ca_certificate(&answer.ca_certificate)?;
     Ok(node)
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use config::ServerConfig;
 use pki::{Ca, CertifiedKey, KeyFiles, Request, TokenKey};
 use serde::{Deserialize, Serialize};
-use server::{JoinAnswer, JoinRequest, JoinRole, MemberRequest, PKI, Server, join_settings};
+use server::{JoinRequest, JoinResponse, JoinRole, MemberRequest, PKI, Server, join_settings};
 
 use super::{JoinCredentials, client::JoinClient};
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Serialize, Deserialize)]
 struct Joining {
     server: String,
-    /// The lost member whose place the new one takes.
+    /// The lost member that the new one replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     replaces: Option<String>,
 }
@@ -43,7 +43,7 @@ pub async fn join(
         csr: request.csr.clone(),
         role: JoinRole::Server(names),
     };
-    let answer: JoinAnswer =
+    let answer: JoinResponse =
         JoinClient::pinned(server, ca_hash)?.post("/mainstay/v1/join", &body).await?;
     let key = answer.ca_key.ok_or(Error::NoCaKey)?;
     let ca = Ca::from_pem(&answer.ca_certificate, &key)?;
@@ -53,7 +53,7 @@ pub async fn join(
     host::create_private_dir(dir)?;
     if config.source.url.is_empty() {
         config.source = answer.source.unwrap_or_default();
-        // The other server's path of the key is not a path of this machine.
+        // The key's path on the other server is not valid on this host.
         config.source.decryption.age_key_file.take_if(|_| answer.age_key.is_some());
     }
     let warnings = answer.settings.map(|settings| join_settings(dir, &mut config, settings));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent::{
     stats::usage::{Look, Vitals},
-    storage::claim_directories::FolderSpace,
+    storage::claim_directories::DirectorySpace,
 };
 use futures_util::FutureExt;
 use report::{Sample, kubelet::KUBELET};
@@ -39,7 +39,7 @@ fn samples(look: &Look) -> Vec<Sample> {
     samples
 }
 
-/// The space of the node's disks and of its claims.
+/// Space usage of the node's disks and PVCs.
 pub(crate) async fn space(vitals: &Vitals) -> Vec<Sample> {
     let mut samples: Vec<Sample> = vitals.volumes().await.iter().flat_map(of_volume).collect();
     for (disk, supply) in vitals.disks() {
@@ -50,8 +50,8 @@ pub(crate) async fn space(vitals: &Vitals) -> Vec<Sample> {
     samples
 }
 
-/// The space of a claim's volume.
-fn of_volume(space: &FolderSpace) -> [Sample; 6] {
+/// Space usage of a PVC's volume.
+fn of_volume(space: &DirectorySpace) -> [Sample; 6] {
     let labels = [space.folder.namespace.as_str(), &space.folder.claim];
     let (files, files_free) = space.files;
     let sample = |name: &str, value: u64| {

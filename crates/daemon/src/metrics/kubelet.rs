@@ -19,7 +19,7 @@ use report::{
 use super::agent as agent_metrics;
 use crate::component_logs;
 
-/// The router for the pages, and for the logs of the agent's parts.
+/// The router for the metrics endpoints and the logs of the agent's components.
 pub fn pages(vitals: &Vitals) -> Router {
     let source = |read: fn(Vitals) -> BoxFuture<'static, Vec<Sample>>| {
         let vitals = vitals.clone();
@@ -57,7 +57,7 @@ fn kubelet(node: &str, look: &Look) -> Vec<Sample> {
     samples
 }
 
-/// What a kubelet says of its node.
+/// The metrics that a kubelet reports about its node.
 pub fn running(node: &str, look: &Look) -> [Sample; 3] {
     let pods = look.health.pods.get("Running").copied().unwrap_or_default();
     let containers = look.health.running.len() as f64;
@@ -76,7 +76,7 @@ fn probes(all: &[(Running, &'static str, &'static str, u64)]) -> Vec<Sample> {
     all.iter().map(sample).collect()
 }
 
-/// The figures of the whole machine.
+/// Usage of the whole host.
 pub struct Whole {
     /// CPU time and memory.
     pub counts: Counts,
@@ -85,7 +85,7 @@ pub struct Whole {
 }
 
 impl Whole {
-    /// As cAdvisor tells them: of the container `/`, in which all others are.
+    /// Reported as cAdvisor does: as the root container `/`, which contains all others.
     fn samples(&self) -> Vec<Sample> {
         let labels = ["", "/", "", "", "", ""];
         let memory = self.counts.memory_bytes as f64;
@@ -130,7 +130,7 @@ pub fn cadvisor(
     samples
 }
 
-/// `memory_bytes` is all that the machine has: the limit of who has none.
+/// `memory_bytes` is the host's total memory, used as the limit of containers that have none.
 fn of_container(usage: &Usage, memory_bytes: u64) -> Vec<Sample> {
     let (of, detail) = (&usage.of, &usage.detail);
     // The labels in the order of `CADVISOR`.

@@ -1,7 +1,7 @@
-//! Notes on volumes which commits delete their claims, so that a revert finds the data again.
+//! Records on each volume which commits delete its PVC, so that a revert can find the data again.
 //!
-//! The note is written before the commit is admitted, because a claim may go much later: after its
-//! pod, its owner or its namespace. The agent copies it into the trash.
+//! The record is written before the commit is accepted, because a PVC may be deleted much later:
+//! after its pod, its owner or its namespace. The agent copies it into the trash.
 
 use std::collections::BTreeSet;
 
@@ -20,10 +20,10 @@ use state::{Command, View};
 
 use crate::candidate::Candidate;
 
-/// Most volumes in one command; a volume has about 1 KiB.
+/// Maximum number of volumes in one command; a volume has about 1 KiB.
 const VOLUMES_MAX: usize = 100;
 
-/// The commands that mark the volumes whose claims a commit deletes.
+/// The commands that mark the volumes whose PVCs a commit deletes.
 pub(crate) fn of_commit(view: &View, candidate: &Candidate) -> Vec<Command> {
     let scaled_away = candidate.wanted.iter().filter(|desired| !desired.origin.open);
     let scaled_away = scaled_away.filter(|desired| desired.object.key().is::<StatefulSet>());
@@ -35,7 +35,8 @@ pub(crate) fn of_commit(view: &View, candidate: &Candidate) -> Vec<Command> {
     marks(view, &candidate.spec.source, &candidate.commit, deletes.collect())
 }
 
-/// The commands that mark the volumes whose claims go with `deletes`, when a source moves to `tip`.
+/// The commands that mark the volumes whose PVCs are deleted with `deletes`, when a source moves to
+/// `tip`.
 pub(crate) fn marks(view: &View, source: &str, tip: &CommitId, deletes: Vec<Key>) -> Vec<Command> {
     let Some(head) = view.head_of(source).filter(|_| !deletes.is_empty()) else {
         return Vec::new();
@@ -82,7 +83,7 @@ impl<'a> Cascade<'a> {
         Self { view, kinds: kinds.collect(), deletes: deletes.into_iter().collect() }
     }
 
-    /// Whether the claim, its namespace, or one of its direct or indirect owners is deleted.
+    /// Whether the PVC, its namespace, or one of its direct or indirect owners is deleted.
     fn reaches(&self, claim: &'a Object) -> bool {
         if self.deletes.contains(&Key::of::<Namespace>("", &claim.key().namespace)) {
             return true;

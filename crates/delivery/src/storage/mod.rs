@@ -1,4 +1,4 @@
-//! The effects of a commit on persistent data: the claims that it deletes, and the volumes that it
+//! The effects of a commit on persistent data: the PVCs that it deletes, and the volumes that it
 //! restores.
 
 pub(crate) mod deletion;
@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use controller_core::stateful_set;
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::PersistentVolume};
 use model::{Key, Object, Problem, VOLUME_NODE};
-use scheduler::claim_data::folder_id;
+use scheduler::claim_data::directory_id;
 use state::{DesiredObject, View};
 
-/// The StatefulSets among `keys` whose claims, with all data, are deleted with them.
+/// The StatefulSets among `keys` whose PVCs, with all data, are deleted with them.
 pub(crate) fn with_data(view: &View, keys: &[Key]) -> BTreeSet<Key> {
     let deletes = |set: &StatefulSet| {
         let policy = set.spec.persistent_volume_claim_retention_policy.as_ref();
@@ -25,7 +25,7 @@ pub(crate) fn with_data(view: &View, keys: &[Key]) -> BTreeSet<Key> {
     keys.iter().filter(takes).cloned().collect()
 }
 
-/// The problems of StatefulSets that the commit scales down when that deletes existing claims
+/// The problems of StatefulSets that the commit scales down when that deletes existing PVCs
 /// (`whenScaled: Delete`), unless the `trailers` approve it.
 pub(crate) fn scaled_away(
     view: &View,
@@ -54,8 +54,8 @@ pub(crate) fn scaled_away(
     sets.filter_map(problem).collect()
 }
 
-/// Reduces a binding in the file of a volume to a reservation for the claim's name. The uid is that
-/// of a claim in the cluster that wrote the file: in any other cluster the volume would count as
+/// Reduces a binding in the file of a volume to a reservation for the PVC's name. The uid is that
+/// of a PVC in the cluster that wrote the file: in any other cluster the volume would count as
 /// released, and its data would be deleted.
 pub(crate) fn unbind(wanted: &mut [DesiredObject]) {
     for desired in wanted.iter_mut().filter(|one| one.object.key().is::<PersistentVolume>()) {
@@ -63,10 +63,10 @@ pub(crate) fn unbind(wanted: &mut [DesiredObject]) {
         if !kinds::drop_claim_uid(&mut value) {
             continue;
         }
-        // The folder was in use, so it must be found, not created.
+        // The directory was in use, so it must be found, not created.
         let node = "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0";
-        let is_folder = desired.object.view().and_then(folder_id).is_some();
-        if let Some(node) = value.pointer(node).filter(|_| is_folder).cloned() {
+        let is_directory_volume = desired.object.view().and_then(directory_id).is_some();
+        if let Some(node) = value.pointer(node).filter(|_| is_directory_volume).cloned() {
             value["metadata"]["annotations"][VOLUME_NODE] = node;
         }
         // This cannot fail: the kind and the name of a valid object are unchanged.

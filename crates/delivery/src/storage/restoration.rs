@@ -1,8 +1,8 @@
-//! Decides which deleted volumes a commit brings back.
+//! Decides which deleted volumes a commit restores.
 //!
-//! A claim gets its data back when a new commit has the line `This reverts commit <id>` for a
-//! commit that deleted the claim, and the claim or its maker returns with it. The decision is
-//! stored in the `Commit` object; `scheduler::claim_data::restored` reads it there.
+//! A PVC gets its data back when a new commit has the line `This reverts commit <id>` for a commit
+//! that deleted the PVC, and the commit restores the PVC or the object that creates it. The
+//! decision is stored in the `Commit` object; `scheduler::claim_data::restored` reads it there.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,13 +19,14 @@ use state::View;
 use super::deletion::owner;
 use crate::candidate::{Candidate, differs};
 
-/// The words with which `git revert` names the reverted commit.
+/// The prefix with which `git revert` identifies the reverted commit.
 const REVERTS: &str = "This reverts commit ";
-/// Fewest digits of an abbreviated id (`git revert --reference`).
+/// Minimum length of an abbreviated id (`git revert --reference`).
 const DIGITS_MIN: usize = 7;
-/// Most commits of one push whose messages are read.
+/// Maximum number of commits of one push whose messages are read.
 const COMMITS_MAX: usize = 1000;
-/// Most volumes that one commit restores: the list is in every log entry of the commit.
+/// Maximum number of volumes that one commit restores: the list is in every Raft log entry of the
+/// commit.
 const VOLUMES_MAX: usize = 1000;
 
 /// The commits of a repository.
@@ -48,7 +49,7 @@ pub fn note<H: History>(
 ) -> Result<(), H::Error> {
     let head = view.head_of(&candidate.spec.source).map(|head| &head.commit);
     if head == Some(&candidate.commit) {
-        // The running commit is read again; its claims may still wait for their volumes.
+        // The applied commit is read again; its PVCs may still wait for their volumes.
         let known = view.commit(&candidate.name()).map(|known| &known.spec.restored_volumes);
         candidate.spec.restored_volumes = known.cloned().unwrap_or_default();
         return Ok(());
@@ -76,7 +77,7 @@ pub fn note<H: History>(
     Ok(())
 }
 
-/// The claims whose data a candidate brings back.
+/// The PVCs whose data a candidate brings back.
 pub fn claims(view: &View, candidate: &Candidate) -> BTreeSet<Key> {
     let volumes: BTreeSet<&String> =
         candidate.spec.restored_volumes.iter().map(|volume| &volume.name).collect();
@@ -84,7 +85,7 @@ pub fn claims(view: &View, candidate: &Candidate) -> BTreeSet<Key> {
     restored.map(|data| data.claim).collect()
 }
 
-/// For each claim, the volume that was deleted first: a revert of several deletions returns to the
+/// For each PVC, the volume that was deleted first: a revert of several deletions returns to the
 /// time before all of them.
 fn oldest(history: &impl History, deleted: Vec<DeletedData>) -> Vec<RestoredVolume> {
     let mut by_claim: BTreeMap<Key, DeletedData> = BTreeMap::new();
@@ -134,7 +135,7 @@ fn is_in(history: &impl History, id: &str, range: &CommitRange) -> bool {
     range.tip.as_str().starts_with(id) || CommitId::parse(id).is_some_and(is_inside)
 }
 
-/// Whether a claim has no volume, or is about to be deleted. The data of any other claim are never
+/// Whether a PVC has no volume, or is about to be deleted. The data of any other PVC is never
 /// replaced.
 fn is_vacant(view: &View, key: &Key) -> bool {
     let Some(claim) = view.object(key) else { return true };
@@ -148,8 +149,8 @@ fn is_vacant(view: &View, key: &Key) -> bool {
             && owners.all(|owner| owner.is_none_or(Object::is_terminating))
 }
 
-/// Whether an object of a commit is the claim, or may cause its creation: its StatefulSet, its
-/// namespace, or a custom resource that an operator makes claims for.
+/// Whether an object of a commit is the PVC, or may cause its creation: its StatefulSet, its
+/// namespace, or a custom resource that an operator creates PVCs for.
 fn brings(object: &Object, claim: &Key) -> bool {
     let key = object.key();
     if key.is::<Namespace>() {

@@ -1,4 +1,4 @@
-//! Branches beside the desired one, and their merges.
+//! Branches other than the tracked one, and their merges.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ fn branch_tips_track_the_remote_and_trial_merges_push_nothing() {
         let conflict = mirror.merged(&now, &clash).unwrap();
         assert_eq!(conflict, Merged::Conflict(vec!["a.yaml".to_owned()]));
 
-        // One branch was moved by force, another is deleted: the mirror has the new state.
+        // One branch was force-pushed and another deleted: the mirror has the new state.
         let moved = branch(&world, "ahead", base.as_str(), &[("d.yaml", "d: 1\n")]);
         git(&world.work(), &["push", "-q", "origin", ":clash"]);
         let tips = others(&mirror);
@@ -71,8 +71,7 @@ fn branch_tips_track_the_remote_and_trial_merges_push_nothing() {
     }
 }
 
-/// What must not happen: a merge commit where a fast-forward is possible, or a push that overwrites
-/// commits of others.
+/// Promotion must fast-forward where possible, and must not overwrite other writers' commits.
 #[test]
 fn branch_is_promoted_by_fast_forward_or_merge() {
     let world = World::new();

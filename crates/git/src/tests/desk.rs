@@ -1,11 +1,11 @@
-//! A person's working tree, read as a commit that is stored nowhere.
+//! A user's working tree, read as an in-memory commit.
 
 use std::fs;
 
 use super::{WITHIN, World, git, person};
 use crate::{Error, Worktree};
 
-/// What must not happen: a read that changes the index or the stored objects.
+/// Reading must not change the index or the stored objects.
 #[test]
 fn working_tree_is_read_as_an_in_memory_commit() {
     let world = World::new();
@@ -39,7 +39,7 @@ fn working_tree_is_read_as_an_in_memory_commit() {
     assert_eq!((file("gone.yaml"), file("ignored.yaml")), (None, None));
     assert_eq!(state(), before, "looking changes nothing");
 
-    // A folder is read by itself, without the repository around it.
+    // A directory is read on its own, ignoring the enclosing repository.
     let alone = Worktree::without_repository(&work.join("sub")).unwrap();
     let whole = alone.draft(&person()).unwrap();
     let other = world.mirror("other");

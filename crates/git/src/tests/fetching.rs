@@ -1,10 +1,10 @@
 //! The mirror while its remote moves, disappears or misbehaves, and while the mirror itself is
-//! damaged.
+//! corrupt.
 
 use std::{fs, net::TcpListener, path::Path, time::Duration};
 
 use super::{
-    super::{Auth, Error, Mirror, PrivateKey, Reference, Relation, Remote, silence},
+    super::{Auth, Error, Mirror, PrivateKey, Reference, Relation, Remote, libgit2_setup},
     WITHIN, World, git, id, is_yaml, limits, main_branch,
     server::HttpServer,
 };
@@ -81,7 +81,7 @@ fn incremental_local_fetch_copies_exactly_the_new_objects() {
     git(&world.work(), &["merge", "-q", "--no-ff", "-m", "both", "side"]);
     let merged = world.push();
     assert_eq!(mirror.fetch(WITHIN).unwrap().tip, merged);
-    // Three commits; each has a tree, `aside` and `ahead` a folder and a file as well.
+    // Three commits; each has a tree, and `aside` and `ahead` also have a directory and a file.
     assert_eq!(loose() - before, 3 + 3 + 2 + 2);
     let report = git(&mirror_path, &["fsck", "--strict", "--connectivity-only"]);
     assert!(!report.contains("missing") && !report.contains("broken"), "{report}");
@@ -110,15 +110,15 @@ fn first_local_fetch_is_complete_for_any_object_layout() {
         let report = git(&dir, &["fsck", "--strict"]);
         assert!(!report.contains("missing") && !report.contains("broken"), "{name}: {report}");
         let packs = |dir: &Path| fs::read_dir(dir.join("objects/pack")).unwrap().count();
-        // The second commit: itself, two folders, a file.
+        // The second commit: itself, two directories, a file.
         let loose = if copied { "4 " } else { "0 " };
         assert!(git(&dir, &["count-objects"]).starts_with(loose), "{name}");
         assert!(packs(&dir) >= 2, "{name}");
     }
 }
 
-/// Copied objects are not trusted: a damaged one is noticed when it is read, reported, and fetched
-/// again once the remote is whole.
+/// Copied objects are not trusted: a corrupt one is detected when it is read, reported, and fetched
+/// again once the remote is repaired.
 #[test]
 fn copied_corrupt_object_is_detected_on_read_and_refetched() {
     let world = World::new();
@@ -203,7 +203,7 @@ fn fetch_from_an_unresponsive_remote_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     for scheme in ["http", "ssh"] {
-        // The kernel accepts the connection, but no program ever answers.
+        // The kernel accepts the connection, but no process ever responds.
         let auth = Auth::Key {
             private_key: PrivateKey::File("/nonexistent".into()),
             passphrase: None,
@@ -217,14 +217,14 @@ fn fetch_from_an_unresponsive_remote_times_out() {
     }
 }
 
-/// HTTPS has no relay that could close the connection: libgit2's own limit for silence ends it.
+/// HTTPS has no relay that could close the connection: libgit2's own idle timeout ends it.
 #[test]
 fn a_silent_https_remote_is_left_when_its_silence_is_too_long() {
     let world = World::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("https://127.0.0.1:{}/repo.git", listener.local_addr().unwrap().port());
     let error = world.mirror_of("silent", &url).fetch(Duration::from_millis(300)).unwrap_err();
-    let bound = Duration::from_millis(silence::SILENCE_MS_MAX.unsigned_abs().into());
+    let bound = Duration::from_millis(libgit2_setup::IDLE_TIMEOUT_MS.unsigned_abs().into());
     assert!(matches!(error, Error::Timeout { after, .. } if after == bound), "{error:?}");
 }
 
@@ -244,7 +244,7 @@ fn wrong_and_missing_credentials_give_different_errors() {
     assert!(!format!("{wrong:?}").contains("wrong-one"), "a password is never shown");
     let none = fetch("none", Auth::None).unwrap_err();
     assert!(matches!(none, Error::Denied { .. }), "{none:?}");
-    assert!(none.to_string().contains("none are configured"), "{none}");
+    assert!(none.to_string().contains("no credentials are configured"), "{none}");
 }
 
 #[test]
@@ -284,7 +284,7 @@ fn redirect_is_reported_and_not_followed() {
     }
 }
 
-/// libgit2 refuses repositories of other users; the error says how to allow one.
+/// libgit2 rejects repositories owned by other users; the error explains how to allow one.
 #[test]
 fn repository_owned_by_another_user_is_denied_with_a_safe_directory_hint() {
     let world = World::new();
@@ -434,7 +434,8 @@ fn sha256_repository_is_rejected_with_a_clear_error() {
     }
 }
 
-/// A server that keeps sending is never silent: only the deadline of the whole call ends the fetch.
+/// A server that keeps sending never hits the idle timeout: only the deadline of the whole call
+/// ends the fetch.
 #[test]
 fn slow_remote_hits_the_deadline_and_endless_remote_the_size_limit() {
     use std::io::{Read, Write};

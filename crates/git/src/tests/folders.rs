@@ -1,11 +1,11 @@
-//! The folders of a commit, with ids that change with their content.
+//! The directories of a commit, with IDs that change with their content.
 
 use std::fs;
 
 use super::{World, is_yaml};
 
-/// What must not happen: a changed folder with its old id, an unchanged one with a new id, or a
-/// symbolic link that is followed.
+/// A directory's ID must change exactly when its content does, and symbolic links must not be
+/// followed.
 #[test]
 fn directories_are_listed_with_their_tree_ids() {
     let world = World::new();

@@ -1,4 +1,4 @@
-//! Repositories whose main branch is not called `main`.
+//! Repositories whose default branch is not `main`.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ impl World {
     }
 }
 
-/// What must not happen: a new branch `main` beside the branch that people use.
+/// A new branch `main` must not be created next to the existing default branch.
 #[test]
 fn default_branch_from_remote_head_is_fetched_and_pushed_to() {
     let world = World::of_trunk();
@@ -55,7 +55,7 @@ fn initial_commit_is_created_only_in_an_empty_repository() {
     let world = World::of_trunk();
     let missing = begin(&world).unwrap_err();
     assert!(matches!(missing, Error::Missing { .. }), "{missing:?}");
-    assert!(missing.to_string().contains("there are dev and trunk"), "{missing}");
+    assert!(missing.to_string().contains("available branches: dev and trunk"), "{missing}");
     assert!(!git(&world.origin(), &["for-each-ref"]).contains("main"));
     let error = world.mirror("fetch").fetch(WITHIN).unwrap_err().to_string();
     assert!(error.contains("branch main does not exist") && error.contains("trunk"), "{error}");

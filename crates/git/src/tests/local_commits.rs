@@ -1,4 +1,4 @@
-//! Commits that are made in the mirror and pushed later, and approvals.
+//! Commits that are created in the mirror and pushed later, and approvals.
 
 use std::{fs, os::unix::fs::symlink};
 
@@ -43,7 +43,7 @@ fn commits_are_pushed_once_and_only_on_their_base() {
         assert_eq!(facts, format!("{second} {first} Ann mainstay"));
 
         let third = write(&mirror, &second, "a.yaml", "a: 4\n");
-        // A person removes the commits by force: they must not come back with the next one.
+        // A user removes the commits with a force push: the next commit must not restore them.
         world.push();
         assert!(matches!(mirror.deliver(&second, &third, WITHIN), Ok(Delivery::Moved)));
         assert_eq!(tip(&world), base.as_str());

@@ -35,7 +35,7 @@ use super::{Auth, Limits, Message, Mirror, Person, Reader, Reference, Remote};
 /// Long enough for a busy machine; no test waits until it is over.
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// A bare repository, a clone for commits, and a folder for mirrors.
+/// A bare repository, a clone for commits, and a directory for mirrors.
 struct World {
     dir: TempDir,
 }
@@ -101,7 +101,7 @@ impl World {
         world
     }
 
-    /// The folder with the repositories that a server serves.
+    /// The directory with the repositories that a server serves.
     fn root(&self) -> PathBuf {
         self.dir.path().join("served")
     }
@@ -118,7 +118,7 @@ impl World {
         format!("file://{}", self.origin().display())
     }
 
-    /// Commits files in the clone and pushes them by force.
+    /// Commits files in the clone and force-pushes them.
     fn commit(&self, files: &[(&str, &str)], message: &str) -> CommitId {
         for (path, content) in files {
             let path = self.work().join(path);
@@ -178,7 +178,7 @@ impl World {
         git_with(&self.origin(), &["hash-object", "-w", "--stdin"], content.as_bytes())
     }
 
-    /// Commits 10,000 small files in 100 folders on main.
+    /// Commits 10,000 small files in 100 directories on main.
     fn ten_thousand(&self) -> CommitId {
         let mut stream = String::from(
             "commit refs/heads/main\ncommitter Bob <bob@example.org> 1700000000 +0000\n\

@@ -47,8 +47,8 @@ fn stored(dir: &Path) -> (usize, usize) {
     (number("packs"), number("count"))
 }
 
-/// What must not happen: a tree that differs from the one that git makes, a damaged or missing
-/// object, or a growing number of files.
+/// The tree must equal the one that git builds, no object may be corrupt or missing, and the number
+/// of files must not grow.
 #[test]
 fn many_files_are_written_as_one_pack_with_the_same_tree_as_git() {
     let world = World::new();
@@ -64,7 +64,7 @@ fn many_files_are_written_as_one_pack_with_the_same_tree_as_git() {
     let own = world.dir.path().join("mirror");
     assert_eq!(stored(&own), (1, 1));
 
-    // The same content again makes neither a commit nor a pack; one more file makes no pack.
+    // Writing the same content again creates no commit or pack; one more file creates no pack.
     assert_eq!(write(&mirror, &status).unwrap().attempts, 0);
     status.changes.insert("b/new".to_owned(), Some(b"new".to_vec()));
     let one = [("b/new".to_owned(), Some(b"new".to_vec()))].into();
@@ -93,7 +93,7 @@ fn many_files_arrive_over_http() {
     assert_eq!(git(&world.origin(), &["fsck", "--strict", "--full"]), "");
 }
 
-/// What must not happen: a branch that refers to missing objects, after a crash or on a full disk.
+/// A branch must not refer to missing objects after a crash or on a full disk.
 #[test]
 fn incomplete_pack_is_never_referenced_by_a_branch() {
     let world = World::new();
@@ -150,7 +150,7 @@ fn mirror_is_repacked_above_its_thresholds_without_losing_objects() {
     assert!(!mirror.fetch(WITHIN).unwrap().repaired);
 }
 
-/// What must not happen: a running commit is lost because its branch was rewritten.
+/// The applied commit must not be lost when its branch is rewritten.
 #[test]
 fn gc_keeps_unreachable_commits_that_are_still_in_use() {
     let world = World::new();

@@ -20,7 +20,7 @@ use super::{
     server::HttpServer,
 };
 
-/// A Git host with a private CA, and a proxy that leads to it whatever host a client names.
+/// A Git host with a private CA, and a proxy that connects to it whichever host a client requests.
 struct Network {
     ca: TrustAnchors,
     https_port: u16,
@@ -204,7 +204,7 @@ fn push_uses_one_connection_and_never_overwrites_a_user_commit() {
     assert_eq!(git(&world.origin(), &["rev-parse", "main"]), theirs.as_str());
 }
 
-/// Must not happen: a write counts as possibly pushed, and so is applied, while the host is down.
+/// While the host is down, a write must not be treated as possibly pushed, which would apply it.
 #[test]
 fn a_write_to_a_host_that_is_down_is_an_error() {
     let world = World::new();

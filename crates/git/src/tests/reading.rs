@@ -1,4 +1,4 @@
-//! Files, differences and facts of commits.
+//! Files, diffs and commit metadata.
 
 use expect_test::expect;
 
@@ -26,14 +26,14 @@ fn matching_files_are_listed_sorted_and_readable() {
     assert_eq!(reader.read_path(&tip, "x/y").unwrap(), None);
     let absent = reader.files(&tip, "typo", &is_yaml, &limits()).unwrap();
     assert!(absent.files.is_empty());
-    assert!(absent.problems[0].message.contains("\"typo\" is not in commit"), "{absent:?}");
+    assert!(absent.problems[0].message.contains("\"typo\" does not exist in commit"), "{absent:?}");
     let unknown = id("0123456789012345678901234567890123456789");
     let error = reader.files(&unknown, "", &is_yaml, &limits()).unwrap_err();
     assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
 }
 
-/// Links, submodules and odd names are reported, never followed; the rest of the commit is still
-/// listed.
+/// Symlinks, submodules and invalid names are reported, never followed; the rest of the commit is
+/// still listed.
 #[test]
 fn symlinks_submodules_and_invalid_names_are_reported() {
     let world = World::new();
@@ -58,12 +58,12 @@ fn symlinks_submodules_and_invalid_names_are_reported() {
     assert_eq!(found.files[0].path, "ok.yaml");
     let lines: Vec<String> = found.problems.iter().map(ToString::to_string).collect();
     expect![[r#"
-        .GIT: its name is one of Git's own; rename it
-        /etc/passwd.yaml: its name holds a '/'; rewrite the commit with git
-        bad-�.yaml: its name is not UTF-8; rename it
-        line\nbreak.yaml: its name holds control characters; rename it
+        .GIT: the name is reserved by Git; rename it
+        /etc/passwd.yaml: the name contains '/'; rewrite the commit with git
+        bad-�.yaml: the name is not valid UTF-8; rename it
+        line\nbreak.yaml: the name contains control characters; rename it
         link.yaml: is a symbolic link, which is not followed; commit the file itself
-        twice.yaml: appears twice in its folder; rewrite the commit with git"#]]
+        twice.yaml: appears twice in its directory; rewrite the commit with git"#]]
     .assert_eq(&lines.join("\n"));
 }
 
@@ -80,9 +80,9 @@ fn exceeding_any_limit_is_reported_and_stops_the_listing() {
         assert!(found.problems.iter().any(|p| p.message.contains(words)), "{words}: {found:?}");
     };
     check(Limits { entries: 2, ..limits() }, 2, "more than 2 files");
-    check(Limits { file_bytes: 7, ..limits() }, 1, "8 bytes, more than 7");
-    check(Limits { commit_bytes: 10, ..limits() }, 1, "more than 10 bytes together");
-    check(Limits { depth: 5, ..limits() }, 2, "deeper than 5 folders");
+    check(Limits { file_bytes: 7, ..limits() }, 1, "8 bytes, which exceeds the limit of 7");
+    check(Limits { commit_bytes: 10, ..limits() }, 1, "the commit's files exceeds 10 bytes");
+    check(Limits { depth: 5, ..limits() }, 2, "more than 5 directories deep");
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn history_follows_first_parents() {
     assert!(!reader.contains(&side, &tip).unwrap());
 }
 
-/// What must not happen: a patch that `git apply` refuses.
+/// `git apply` must accept every generated patch.
 #[test]
 fn generated_patch_is_accepted_by_git_apply() {
     let world = World::new();

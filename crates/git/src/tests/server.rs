@@ -103,7 +103,7 @@ fn backend(env: &BTreeMap<String, String>, body: &[u8]) -> Response<Body> {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    // A backend that answers with an error may not read its input.
+    // A backend that responds with an error might not read its input.
     child.stdin.take().unwrap().write_all(body).ok();
     let output = child.wait_with_output().unwrap().stdout;
     let end = output.windows(4).position(|four| four == b"\r\n\r\n").expect("CGI headers");

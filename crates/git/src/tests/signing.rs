@@ -1,4 +1,4 @@
-//! Signatures of git, with keys of ssh-keygen and gpg.
+//! Signatures created by git, with ssh-keygen and gpg keys.
 
 use std::{
     fs,
@@ -87,7 +87,7 @@ fn ssh_signatures_of_every_key_type_verify_only_for_allowed_signers() {
         assert_eq!(world.newest(&keys), Ok(format!("{kind}@example.org")));
         let stranger = world.key(kind, &format!("{kind}-stranger"));
         world.signed_by(&stranger, "by a stranger");
-        assert!(world.newest(&keys).unwrap_err().contains("nobody who may sign"));
+        assert!(world.newest(&keys).unwrap_err().contains("is not an allowed signer"));
     }
 }
 
@@ -108,10 +108,10 @@ fn commit_without_a_valid_signature_is_rejected_with_the_reason() {
     says(&world, &keys, "not signed");
     let good = world.signed_by(&key, "signed");
     assert_eq!(world.check(&keys, Some(&first)).len(), 1);
-    says(&world, &line("valid-before=\"20260101\""), "not valid at that time");
-    says(&world, &line("valid-after=\"20300101\""), "not valid at that time");
-    says(&world, &line("namespaces=\"file\""), "nobody who may sign");
-    says(&world, &Keys::default(), "nobody who may sign");
+    says(&world, &line("valid-before=\"20260101\""), "outside its validity period");
+    says(&world, &line("valid-after=\"20300101\""), "outside its validity period");
+    says(&world, &line("namespaces=\"file\""), "is not an allowed signer");
+    says(&world, &Keys::default(), "is not an allowed signer");
     let revoked = format!("ann@example.org {}", public(&key));
     let revoked = Keys::read(&revoked, &public(&key), "", None).unwrap();
     says(&world, &revoked, "is revoked");
@@ -124,7 +124,7 @@ fn commit_without_a_valid_signature_is_rejected_with_the_reason() {
     let forged = id(&git_with(&world.work(), &write, forged.as_bytes()));
     git(&world.work(), &["reset", "-q", "--hard", forged.as_str()]);
     world.push();
-    says(&world, &keys, "of something else");
+    says(&world, &keys, "does not match the content");
 }
 
 #[test]
@@ -159,12 +159,12 @@ fn signed_tag_authenticates_its_target_commit() {
     tag(&["-a", "-m", "release", "v1"], &key);
     says(&first, "is not signed");
     tag(&["-s", "-m", "release", "v1"], &stranger);
-    says(&first, "nobody who may sign");
+    says(&first, "is not an allowed signer");
     tag(&["-s", "-m", "release\n\n-----BEGIN SSH SIGNATURE-----\nno\n", "v1"], &key);
     assert_eq!(by(&first, Some(NOW)), Ok("ann@example.org".to_owned()));
     assert_eq!(by(&first, None), Ok("ann@example.org".to_owned()));
     let second = world.commit(&[("a.yaml", "b")], "next");
-    says(&second, "names another commit");
+    says(&second, "points to a different commit");
     // A signature that was copied to another tag.
     let raw = git(&world.work(), &["cat-file", "tag", "v1"]);
     let forged = raw.replace(first.as_str(), second.as_str()) + "\n";
@@ -172,7 +172,7 @@ fn signed_tag_authenticates_its_target_commit() {
     git(&world.work(), &["update-ref", "refs/tags/v1", forged.trim()]);
     git(&world.work(), &["push", "-q", "-f", "origin", "v1"]);
     mirror.fetch(WITHIN).unwrap();
-    says(&second, "of something else");
+    says(&second, "does not match the content");
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn own_commits_are_signed_and_verified_by_git() {
     fs::write(&signers, format!("mainstay@example.org {}", public(&path))).unwrap();
     let config = format!("gpg.ssh.allowedSignersFile={}", signers.display());
     git(&world.origin(), &["-c", &config, "verify-commit", commit.as_str()]);
-    // Keys that cannot sign are refused when they are loaded.
+    // Keys that cannot sign are rejected when they are loaded.
     let rsa = SigningKey::read(&world.key("rsa", "rsa")).unwrap_err();
     assert!(rsa.contains("ssh-keygen -t ed25519"), "{rsa}");
     let locked = world.dir.path().join("locked");
@@ -238,7 +238,7 @@ fn own_commits_are_signed_and_verified_by_git() {
     assert!(SigningKey::read(&locked).unwrap_err().contains("passphrase"));
 }
 
-/// Creates a home folder of gpg with one key; returns the folder and the public key.
+/// Creates a gpg home directory with one key; returns the directory and the public key.
 fn pgp(world: &World, name: &str, expires: &str) -> (PathBuf, String) {
     let home = world.dir.path().join(name);
     fs::create_dir(&home).unwrap();
@@ -284,7 +284,7 @@ fn openpgp_keys_sign_until_they_expire_or_are_revoked() {
     assert_eq!(world.newest(&read(&ann.1)), Ok("ann <ann@example.org>".to_owned()));
     assert!(world.newest(&Keys::default()).unwrap_err().contains("no pgpKeys"));
     let bob = pgp(&world, "bob", "never");
-    assert!(world.newest(&read(&bob.1)).unwrap_err().contains("nobody who may sign"));
+    assert!(world.newest(&read(&bob.1)).unwrap_err().contains("is not an allowed signer"));
     assert_eq!(world.newest(&read(&(bob.1 + &ann.1))), Ok("ann <ann@example.org>".to_owned()));
     let old = pgp(&world, "old", "2d");
     sign(&old, "old");

@@ -7,7 +7,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-/// A running server; it stops when this value is dropped. It accepts the key `client`, and refuses
+/// A running server; it stops when this value is dropped. It accepts the key `client`, and rejects
 /// `client-other`; its host key is `host`, and `host-other` is a wrong one.
 pub(super) struct Sshd {
     child: Child,
@@ -33,20 +33,23 @@ impl Sshd {
             );
             return None;
         }
-        for key in ["host", "host-other", "client", "client-other"] {
+        let ed25519 = ["host", "host-other", "client", "client-other"].map(|key| (key, "ed25519"));
+        for (key, key_type) in
+            [("host-ecdsa", "ecdsa"), ("host-rsa", "rsa")].into_iter().chain(ed25519)
+        {
             let file = dir.join(key);
-            let keygen = ["-q", "-t", "ed25519", "-N", "", "-f", file.to_str().unwrap()];
+            let keygen = ["-q", "-t", key_type, "-N", "", "-f", file.to_str().unwrap()];
             assert!(Command::new("ssh-keygen").args(keygen).status().unwrap().success());
         }
         fs::copy(dir.join("client.pub"), dir.join("authorized_keys")).unwrap();
         fs::create_dir_all("/run/sshd").unwrap();
         let port = testutil::reserve_port();
-        // A home folder without start-up files, so that the user's shell settings do not affect the
-        // test.
+        // A home directory without startup files, so that the user's shell settings do not affect
+        // the test.
         let config = format!(
             "ListenAddress 127.0.0.1:{port}\nHostKey {0}/host\nAuthorizedKeysFile \
              {0}/authorized_keys\nStrictModes no\nPermitRootLogin yes\nPidFile none\n\
-             PasswordAuthentication no\nUsePAM no\n\
+             HostKey {0}/host-ecdsa\nHostKey {0}/host-rsa\nPasswordAuthentication no\nUsePAM no\n\
              SetEnv HOME={0}\n",
             dir.display()
         );
@@ -64,7 +67,7 @@ impl Sshd {
         Some(Self { child, port, dir: dir.into() })
     }
 
-    /// The address of a repository on disk, with the user that runs this test.
+    /// The URL of a repository on disk, with the user that runs this test.
     pub(super) fn url(&self, repository: &Path) -> String {
         let user = String::from_utf8(Command::new("id").arg("-un").output().unwrap().stdout);
         let user = user.unwrap();

@@ -1,4 +1,4 @@
-//! A push to a local repository is noticed at once.
+//! A push to a local repository is detected immediately.
 
 use std::time::Duration;
 

@@ -48,8 +48,8 @@ fn keeps_a_diary(world: &World, url: &str) {
         "mainstay mainstay@example.org 1700000000"
     });
 
-    // A commit changes only the named files; empty folders disappear; removing a missing file is
-    // not an error.
+    // A commit changes only the listed files; empty directories disappear; removing a missing file
+    // is not an error.
     let second = [("objects/a/b.yaml", None), ("objects/c.yaml", Some("c")), ("x/y", None)];
     let pushed = write(&mirror, &status("42", &second));
     assert_eq!(pushed.attempts, 1);
@@ -76,8 +76,8 @@ fn keeps_a_diary(world: &World, url: &str) {
     assert_eq!(git(&world.origin(), &["fsck", "--strict", "--no-dangling"]), "");
 }
 
-/// Must not happen: a branch that was restored from an old copy, or deleted, gets the newest
-/// changes alone. A rebuilt cluster would read it as the whole state.
+/// A branch that was deleted or restored from an old copy must not receive only the latest changes.
+/// A rebuilt cluster would read them as the whole state.
 #[test]
 fn changes_are_not_written_to_a_branch_that_has_lost_commits() {
     let world = World::new();
@@ -112,7 +112,7 @@ fn a_status_branch_grows_commit_by_commit_over_http() {
     keeps_a_diary(&world, &server.url("origin.git"));
 }
 
-/// A status branch begins again twice, and a remote that forbids that keeps it.
+/// A status branch is truncated twice, and a remote that forbids truncation keeps the history.
 fn stays_short(world: &World, url: &str) {
     world.commit(&[("a.yaml", "a: 1\n")], "first");
     let (mirror, origin) = (world.mirror_of("mirror", url), world.origin());
@@ -124,7 +124,7 @@ fn stays_short(world: &World, url: &str) {
     assert!(!shorten().unwrap());
     add(&mirror, "3");
     assert!(shorten().unwrap());
-    assert_eq!(subjects(STATUS_BRANCH), "Begin again with the same files");
+    assert_eq!(subjects(STATUS_BRANCH), "Truncate history");
     assert_eq!(subjects(EARLIER_STATUS_BRANCH), "status 3, status 2, status 1");
     let body = git(&origin, &["log", "-1", "--format=%b", STATUS_BRANCH]);
     assert!(body.ends_with(".\n\n[skip ci]\n\nIndex: 3\nTerm: 1"), "{body}");
@@ -133,19 +133,19 @@ fn stays_short(world: &World, url: &str) {
     let next = StatusCommit { continues: true, ..status("4", &[("4", Some("x"))]) };
     assert_eq!(write(&mirror, &next).attempts, 1);
 
-    // Must not happen: the commit of another writer is lost.
+    // Another writer's commit must not be lost.
     add(&mirror, "5");
     add(&world.mirror_of("other", url), "6");
     assert!(!shorten().unwrap());
     assert!(shorten().unwrap());
     assert_eq!(files(&origin), "1 2 3 4 5 6");
-    let earlier = "status 6, status 5, status 4, Begin again with the same files";
+    let earlier = "status 6, status 5, status 4, Truncate history";
     assert_eq!(subjects(EARLIER_STATUS_BRANCH), earlier);
 
     git(&origin, &["config", "receive.denyNonFastForwards", "true"]);
     ["7", "8"].iter().for_each(|index| drop(add(&mirror, index)));
     assert!(matches!(shorten(), Err(Error::Rejected { .. })));
-    assert_eq!(subjects(STATUS_BRANCH), "status 8, status 7, Begin again with the same files");
+    assert_eq!(subjects(STATUS_BRANCH), "status 8, status 7, Truncate history");
     assert_eq!(subjects(EARLIER_STATUS_BRANCH), earlier);
     let desired = mirror.shorten(STATUS_BRANCH, "main", 2, &person(), WITHIN);
     assert!(matches!(desired, Err(Error::Reference { .. })));
@@ -212,7 +212,7 @@ fn push_rejected_by_a_hook_returns_the_hook_message() {
     let error = write(&world.mirror_of("http", &server.url("origin.git")));
     assert!(matches!(error, Error::Rejected { .. }), "{error:?}");
     assert!(error.to_string().contains("only on weekdays"), "{error}");
-    // A push to a local path would not run the hook, so it is refused.
+    // A push to a local path would not run the hook, so it is rejected.
     let error = write(&world.mirror("file"));
     assert!(matches!(error, Error::Rejected { .. }), "{error:?}");
     assert!(error.to_string().contains("pre-receive hook"), "{error}");

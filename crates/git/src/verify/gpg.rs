@@ -1,5 +1,5 @@
-//! OpenPGP signatures, checked by the machine's `gpg`, which knows all forms of expiry and
-//! revocation. `gpg` gets a home folder with only the keys of the configuration.
+//! OpenPGP signatures, verified by the host's `gpg`, which handles all forms of expiry and
+//! revocation. `gpg` gets a home directory with only the configured keys.
 
 use std::{
     fs,
@@ -13,11 +13,11 @@ use tempfile::TempDir;
 
 use crate::error::{Error, Result};
 
-/// A home folder of `gpg` with the keys that may sign.
+/// A `gpg` home directory with the allowed signing keys.
 pub(super) struct Keyring(TempDir);
 
 impl Keyring {
-    /// Imports armoured public keys into a new home folder.
+    /// Imports armored public keys into a new home directory.
     pub(super) fn import(keys: &str) -> Result<Self> {
         let dir = tempfile::tempdir().map_err(|e| failed(&e.to_string()))?;
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o700))
@@ -30,8 +30,7 @@ impl Keyring {
         Ok(Self(dir))
     }
 
-    /// The name and the fingerprint of the signer; otherwise the reason why the signature does not
-    /// count.
+    /// The name and fingerprint of the signer, or the reason why the signature is not valid.
     pub(super) fn check(
         &self,
         signature: &[u8],
@@ -46,7 +45,7 @@ impl Keyring {
 }
 
 fn failed(reason: &str) -> Error {
-    Error::Argument { what: "the check of an OpenPGP signature".into(), reason: reason.into() }
+    Error::Argument { what: "OpenPGP signature verification".into(), reason: reason.into() }
 }
 
 fn gpg(home: &Path, args: &[&str], input: &[u8]) -> Result<Output> {
@@ -78,9 +77,9 @@ pub(super) fn parse_status(status: &str) -> std::result::Result<(String, String)
         .collect();
     let find = |word: &str| lines.iter().find(|line| line[0] == word);
     for (word, why) in [
-        ("BADSIG", "the signature is of something else"),
-        ("EXPKEYSIG", "its key has expired"),
-        ("REVKEYSIG", "its key is revoked"),
+        ("BADSIG", "the signature does not match the content"),
+        ("EXPKEYSIG", "the signing key has expired"),
+        ("REVKEYSIG", "the signing key is revoked"),
         ("EXPSIG", "the signature has expired"),
     ] {
         if find(word).is_some() {
@@ -89,11 +88,11 @@ pub(super) fn parse_status(status: &str) -> std::result::Result<(String, String)
     }
     if let Some(missing) = find("NO_PUBKEY") {
         let key = missing.get(1).copied().unwrap_or_default();
-        return Err(format!("nobody who may sign has the key {key}"));
+        return Err(format!("key {key} is not an allowed signer"));
     }
     let signatures = lines.iter().filter(|line| line[0] == "NEWSIG").count();
     let (Some(good), Some(valid), 0 | 1) = (find("GOODSIG"), find("VALIDSIG"), signatures) else {
-        return Err("gpg cannot tell whose it is".to_owned());
+        return Err("gpg cannot identify the signer".to_owned());
     };
     let key = valid.last().copied().unwrap_or_default();
     Ok((good.get(2..).unwrap_or_default().join(" "), key.to_owned()))

@@ -1,9 +1,9 @@
-//! Signatures of commits and tags: checks the signatures of people, and makes those of mainstay.
+//! Commit and tag signatures: verifies users' signatures, and creates mainstay's own.
 //!
 //! In: the keys that a configuration allows ([`Keys`]), commits of the mirror. Out: the signer of
-//! each commit ([`SignedCommit`]), or the reason why no valid signer was found. Called by
-//! `gitops`, which passes the answers to `controllers::trust`. Never here: the consequence
-//! of a missing signature.
+//! each commit ([`SignedCommit`]), or the reason why no valid signer was found. Called by `gitops`,
+//! which passes the results to `controllers::trust`. The consequence of a missing signature is not
+//! decided here.
 //!
 //! A signature covers the commit itself, without the signature, so it does not match any other
 //! commit.
@@ -29,8 +29,8 @@ use super::{
     mirror::{Reader, commit_id, find_commit, target, tracking},
 };
 
-/// Most commits whose signatures one call checks. An SSH signature takes about 0.1 ms, a signature
-/// by gpg 10 ms.
+/// Maximum number of commits verified per call. An SSH signature takes about 0.1 ms, a gpg
+/// signature 10 ms.
 pub const SIGNED_COMMITS_MAX: usize = 1000;
 
 /// The first line of an OpenPGP signature.
@@ -39,7 +39,7 @@ const PGP: &[u8] = b"-----BEGIN PGP SIGNATURE-----";
 /// The first line of an SSH signature.
 const SSH: &[u8] = b"-----BEGIN SSH SIGNATURE-----";
 
-/// The keys that may sign.
+/// The allowed signing keys.
 #[derive(Debug, Default)]
 pub struct Keys {
     signers: Signers,
@@ -47,8 +47,8 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Reads the keys of a configuration: `allowed_signers` and revoked keys of OpenSSH, public
-    /// keys of OpenPGP. The error names line and field.
+    /// Parses the configured keys: OpenSSH `allowed_signers` and revoked keys, and OpenPGP public
+    /// keys. The error includes the line and field.
     pub fn read(
         allowed: &str,
         revoked: &str,
@@ -89,17 +89,17 @@ impl SigningKey {
     pub fn read(path: &Path) -> std::result::Result<Self, String> {
         let text = key_text(path).map_err(|e| format!("{}: {e}", path.display()))?;
         let key = PrivateKey::from_openssh(&text)
-            .map_err(|e| format!("{}: no OpenSSH private key: {e}", path.display()))?;
+            .map_err(|e| format!("{}: not an OpenSSH private key: {e}", path.display()))?;
         if key.is_encrypted() {
-            let text = "has a passphrase: servers have nobody to ask";
+            let text = "is protected by a passphrase, which servers cannot prompt for";
             return Err(format!("{}: {text}", path.display()));
         }
-        // This test reports an unusable key before a signature is needed.
+        // A trial signature detects an unusable key before a real one is needed.
         ssh::sign(&key, b"").map_err(|why| format!("{}: {why}", path.display()))?;
         Ok(Self(key))
     }
 
-    /// The signature of a commit's bytes, armoured.
+    /// The armored signature of a commit's bytes.
     pub(super) fn sign(&self, commit: &str) -> Result<String> {
         let fail = |reason| Error::Argument { what: "signing a commit".into(), reason };
         let signature = ssh::sign(&self.0, commit.as_bytes()).map_err(fail)?;
@@ -109,9 +109,9 @@ impl SigningKey {
 
 impl Reader {
     /// The commits of `tip` that `after` does not contain, newest first, each with its signer. `at`
-    /// is the time at which the signatures must be valid; when absent, the time of each commit.
+    /// is the time at which the signatures must be valid; it defaults to the time of each commit.
     ///
-    /// Stops at `since`: this commit and older ones need no signature. `None` when there are more
+    /// Stops at `since`: this commit and older ones need no signature. `None` if there are more
     /// than [`SIGNED_COMMITS_MAX`] commits.
     pub fn signed(
         &self,
@@ -145,9 +145,9 @@ impl Reader {
 
 impl Reader {
     /// The tag as of the last fetch, with its signer. `at` is the time at which the signature must
-    /// be valid; when absent, the time of the tag.
+    /// be valid; it defaults to the time of the tag.
     ///
-    /// A tag that names another commit than `tip` by now is an error.
+    /// A tag that no longer points to `tip` is an error.
     pub fn signed_tag(
         &self,
         keys: &Keys,
@@ -161,7 +161,7 @@ impl Reader {
             object.peel_to_commit().is_ok_and(|commit| commit_id(commit.id()) == *tip)
         };
         let by = match tag.filter(names_tip).map(git2::Object::into_tag) {
-            None => Err("it names another commit by now".to_owned()),
+            None => Err("it now points to a different commit".to_owned()),
             Some(Err(_)) => {
                 Err("it is a lightweight tag, which has no signature: use `git tag -s`".to_owned())
             }
@@ -229,10 +229,10 @@ fn whose(
         return Ok(by_ssh(&keys.signers, signature, signed, at));
     }
     if !signature.starts_with(PGP) {
-        return Ok(Err("its signature is neither of SSH nor of OpenPGP".into()));
+        return Ok(Err("the signature is neither an SSH nor an OpenPGP signature".into()));
     }
     let Some(ring) = ring else {
-        return Ok(Err("it is signed by OpenPGP, and no pgpKeys are configured".into()));
+        return Ok(Err("it has an OpenPGP signature, but no pgpKeys are configured".into()));
     };
     let by = ring.check(signature, signed)?;
     Ok(by.map(|(name, key)| Signature { name, key, is_ours: false }))
@@ -245,10 +245,10 @@ fn by_ssh(
     at: Timestamp,
 ) -> std::result::Result<Signature, String> {
     let signature =
-        SshSig::from_pem(signature).map_err(|e| format!("its signature cannot be read: {e}"))?;
+        SshSig::from_pem(signature).map_err(|e| format!("cannot parse the signature: {e}"))?;
     let signer = signers.who(signature.public_key(), at)?;
     if !ssh::holds(&signature, signed) {
-        return Err("the signature is of something else".to_owned());
+        return Err("the signature does not match the content".to_owned());
     }
     Ok(Signature {
         name: signer.name.clone(),

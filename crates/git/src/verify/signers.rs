@@ -1,5 +1,5 @@
-//! The signers that may sign: `allowed_signers` in OpenSSH's format (ssh-keygen(1), ALLOWED
-//! SIGNERS), and revoked keys.
+//! The allowed signers: `allowed_signers` in OpenSSH's format (ssh-keygen(1), ALLOWED SIGNERS), and
+//! revoked keys.
 
 use model::Timestamp;
 use ssh_key::{HashAlg, PublicKey, public::KeyData};
@@ -39,26 +39,26 @@ pub(super) struct Signers {
 }
 
 impl Signers {
-    /// The owner of a key at a time; otherwise the reason why the signature does not count.
+    /// The owner of a key at a given time, or the reason why the signature is not valid.
     pub(super) fn who(&self, key: &KeyData, at: Timestamp) -> Result<&Signer, String> {
         let print = key.fingerprint(HashAlg::Sha256);
         if self.revoked.contains(key) {
-            return Err(format!("the key {print} is revoked"));
+            return Err(format!("key {print} is revoked"));
         }
         let mut owners = self.allowed.iter().filter(|signer| signer.key == *key).peekable();
         if owners.peek().is_none() {
-            return Err(format!("nobody who may sign has the key {print}"));
+            return Err(format!("key {print} is not an allowed signer"));
         }
         let is_valid = |signer: &&Signer| {
             signer.after.is_none_or(|after| at >= after)
                 && signer.before.is_none_or(|before| at < before)
         };
-        owners.find(is_valid).ok_or_else(|| format!("the key {print} is not valid at that time"))
+        owners.find(is_valid).ok_or_else(|| format!("key {print} is outside its validity period"))
     }
 }
 
-/// Reads `allowed_signers`. Lines for other namespaces than Git's are left out. A line that cannot
-/// be read is an error that names the line: without it, commits of its signer would be refused.
+/// Parses `allowed_signers`. Lines for namespaces other than Git's are skipped. An invalid line is
+/// an error with its line number: skipping it would reject its signer's commits.
 pub(super) fn allowed(text: &str) -> Result<Vec<Signer>, String> {
     let mut signers = Vec::new();
     for (n, line) in lines(text) {
@@ -73,7 +73,7 @@ pub(super) fn keys(text: &str) -> Result<Vec<KeyData>, String> {
     let read = |(n, line): (usize, &str)| {
         let key = PublicKey::from_openssh(line);
         key.map(|key| key.key_data().clone())
-            .map_err(|e| format!("revokedKeys, line {n}: {e}: write `ssh-ed25519 AAAA…`"))
+            .map_err(|e| format!("revokedKeys, line {n}: {e}: expected `ssh-ed25519 AAAA…`"))
     };
     lines(text).map(read).collect()
 }
@@ -93,7 +93,7 @@ fn signer(line: &str) -> Result<Option<Signer>, String> {
         (options, rest) = word(rest);
     }
     let key = PublicKey::from_openssh(rest)
-        .map_err(|e| format!("{e}: write `ann@example.org ssh-ed25519 AAAA…`"))?;
+        .map_err(|e| format!("{e}: expected `ann@example.org ssh-ed25519 AAAA…`"))?;
     let key = key.key_data().clone();
     let mut signer = Signer::always(name.trim_matches('"'), key);
     let mut for_git = true;
@@ -105,7 +105,8 @@ fn signer(line: &str) -> Result<Option<Signer>, String> {
             "valid-after" => signer.after = Some(time(value)?),
             "valid-before" => signer.before = Some(time(value)?),
             "cert-authority" => {
-                return Err("certificate authorities are not supported: list the keys".to_owned());
+                return Err("certificate authorities are not supported: list the individual keys"
+                    .to_owned());
             }
             other => return Err(format!("unknown option {other:?}")),
         }
@@ -139,7 +140,7 @@ fn split_outside_quotes(text: &str, at: char) -> impl Iterator<Item = &str> {
 /// `YYYYMMDD[HHMM[SS]][Z]`. Without `Z` OpenSSH uses the local time of the machine; servers may
 /// have different time zones, so mainstay uses UTC.
 fn time(text: &str) -> Result<Timestamp, String> {
-    let fail = || format!("{text:?} is not a time: write 20261231 or 20261231235959Z");
+    let fail = || format!("{text:?} is not a valid time: expected 20261231 or 20261231235959Z");
     let digits = text.trim_end_matches(['Z', 'z']);
     if !digits.is_ascii() || ![8, 12, 14].contains(&digits.len()) {
         return Err(fail());

@@ -19,10 +19,10 @@ use super::signers::NAMESPACE;
 /// The bytes that a security key adds to its signature: one byte of flags, four of a counter.
 const TOUCH_BYTES: usize = 5;
 
-/// The flag for a person's touch of the security key.
+/// The user presence flag of a security key.
 const TOUCHED: u8 = 1;
 
-/// Whether a signature for Git belongs to its key and to these bytes.
+/// Whether a Git signature is valid for its key and these bytes.
 pub(super) fn holds(signature: &SshSig, bytes: &[u8]) -> bool {
     if signature.namespace() != NAMESPACE {
         return false;
@@ -79,7 +79,7 @@ fn fixed(mut signature: &[u8], size: usize) -> Option<Vec<u8>> {
     Some(fixed)
 }
 
-/// SHA-1 signatures of RSA keys (`ssh-rsa`) are refused.
+/// SHA-1 signatures of RSA keys (`ssh-rsa`) are rejected.
 fn is_by_rsa(key: &RsaPublicKey, data: &[u8], signature: &Signature) -> bool {
     let how = match signature.algorithm() {
         Algorithm::Rsa { hash: Some(HashAlg::Sha256) } => &RSA_PKCS1_2048_8192_SHA256,
@@ -92,7 +92,7 @@ fn is_by_rsa(key: &RsaPublicKey, data: &[u8], signature: &Signature) -> bool {
     RsaPublicKeyComponents { n, e }.verify(how, data, signature.as_bytes()).is_ok()
 }
 
-/// The text that a security key has signed, and its signature; `None` when no person touched the
+/// The data that a security key signed, and its signature; `None` if the user did not touch the
 /// key.
 fn touched<'a>(
     signature: &'a Signature,
@@ -110,7 +110,7 @@ fn touched<'a>(
 pub(super) fn sign(key: &PrivateKey, bytes: &[u8]) -> Result<SshSig, String> {
     let KeypairData::Ed25519(pair) = key.key_data() else {
         return Err(format!(
-            "is a {} key: ssh-keygen -t ed25519 makes a fitting one",
+            "is a {} key; create a supported key with ssh-keygen -t ed25519",
             key.algorithm()
         ));
     };

@@ -24,7 +24,7 @@ fn allowed_signers_are_parsed_in_openssh_format() {
     let names: Vec<&str> = found.iter().map(|signer| signer.name.as_str()).collect();
     assert_eq!(names, ["ann@example.org,ann", "bob b"]);
     refused("ann@example.org", "ssh-ed25519");
-    refused(&format!("ann cert-authority {KEY}"), "list the keys");
+    refused(&format!("ann cert-authority {KEY}"), "list the individual keys");
     refused(&format!("ann no-such-option {KEY}"), "no-such-option");
     refused(&format!("ann valid-before=\"soon\" {KEY}"), "20261231");
     refused(&format!("ann valid-before=\"20261399\" {KEY}"), "20261231");
@@ -54,11 +54,13 @@ fn gpg_status_must_report_exactly_one_good_signature() {
     let found = gpg::parse_status(good).unwrap();
     assert_eq!(found, ("Ann A <ann@example.org>".to_owned(), "EF01".to_owned()));
     let says = |status: &str| gpg::parse_status(status).unwrap_err();
-    assert!(says("").contains("cannot tell"));
-    assert!(says("[GNUPG:] GOODSIG 1234 Ann\n").contains("cannot tell"));
-    assert!(says(&good.repeat(2)).contains("cannot tell"));
+    assert!(says("").contains("cannot identify the signer"));
+    assert!(says("[GNUPG:] GOODSIG 1234 Ann\n").contains("cannot identify the signer"));
+    assert!(says(&good.repeat(2)).contains("cannot identify the signer"));
     assert!(says(&format!("{good}[GNUPG:] EXPKEYSIG 1234 Ann\n")).contains("expired"));
     assert!(says(&format!("{good}[GNUPG:] REVKEYSIG 1234 Ann\n")).contains("revoked"));
-    assert!(says("[GNUPG:] NEWSIG\n[GNUPG:] BADSIG 1234 Ann\n").contains("something else"));
-    assert!(says("[GNUPG:] NO_PUBKEY 1234\n").contains("the key 1234"));
+    assert!(
+        says("[GNUPG:] NEWSIG\n[GNUPG:] BADSIG 1234 Ann\n").contains("does not match the content")
+    );
+    assert!(says("[GNUPG:] NO_PUBKEY 1234\n").contains("key 1234 is not an allowed signer"));
 }

@@ -1,4 +1,4 @@
-//! The pushed branches with their plans, for people who decide what to merge.
+//! The pushed branches with their plans, for users deciding what to merge.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,10 +8,10 @@ use report::BranchLine;
 
 use crate::{error::Error, plan::preview::is_planned};
 
-/// Seconds that the remote has to name its branches while a person waits.
+/// Timeout in seconds for listing the remote's branches while a user waits.
 const REMOTE_SECONDS_MAX: u64 = 20;
 
-/// The branches that may be merged into the running commit `head`, the newest commit first. The
+/// The branches that may be merged into the applied commit `head`, the latest commit first. The
 /// leader writes the notes, so it `has_notes`; another server has to fetch them.
 pub async fn branches(
     mirror: Arc<Mirror>,

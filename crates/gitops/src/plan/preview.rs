@@ -1,7 +1,7 @@
 //! Plans of commits before they are merged: for `mainstay plan`, and as a note on the tip of every
 //! branch other than the desired one (docs/adr/0022-plan-notes.md).
 //!
-//! A note follows from two commits, the tip and the running commit, and names the running commit.
+//! A note follows from two commits, the tip and the applied commit, and names the applied commit.
 //! So the server keeps no state: a leader that finds the right note writes none.
 
 use std::{
@@ -24,11 +24,11 @@ use crate::{
     validate::candidate::ReadPurpose,
 };
 
-/// Most branches that are planned before their notes are pushed. A plan takes some 10 ms, so the
-/// first branch does not wait long for the others.
+/// Maximum number of branches that are planned before their notes are pushed. A plan takes some 10
+/// ms, so the first branch does not wait long for the others.
 const BRANCHES_MAX: usize = 16;
 
-/// Days after which the tip of a branch gets no plan any more.
+/// Days after which the tip of a branch gets no plan anymore.
 const TIP_DAYS_MAX: i64 = 30;
 
 /// Milliseconds that a round waits for further changes: one push moves several refs.
@@ -42,9 +42,9 @@ const OURS: &str = "mainstay/";
 
 /// The plan of a commit.
 pub(crate) enum Preview {
-    /// The running commit contains this one.
+    /// The applied commit contains this one.
     Contained,
-    /// The commit must first be merged with the running commit: both changed these files.
+    /// The commit must first be merged with the applied commit: both changed these files.
     Conflict(Vec<String>),
     /// The plan.
     Plan(Box<PlanReport>),
@@ -57,7 +57,7 @@ pub enum PlanMode {
     Pushed,
     /// The commit itself, without a check of its signature: it is not signed yet.
     Drafted,
-    /// The merge of the commit into the running commit, also without a check of the signature.
+    /// The merge of the commit into the applied commit, also without a check of the signature.
     Merged,
 }
 
@@ -148,7 +148,9 @@ pub(crate) fn plan_of(view: &View, mut candidate: Candidate, now: Timestamp) -> 
 /// A conflict as problems of a plan.
 pub(crate) fn conflict(files: Vec<String>) -> PlanReport {
     let problem = |file| {
-        let message = "it was changed there and in the commit that runs: merge the two".to_owned();
+        let message =
+            "merge conflict with the applied commit: merge the two commits and resolve it"
+                .to_owned();
         Problem { file, message, ..Problem::default() }
     };
     let problems = files.into_iter().map(problem).collect();
@@ -158,18 +160,18 @@ pub(crate) fn conflict(files: Vec<String>) -> PlanReport {
 /// Writes plan notes.
 pub struct Previewer {
     importer: Arc<SourceSync>,
-    /// The planned tips, each with the running commit of its plan; the notes of these plans are
+    /// The planned tips, each with the applied commit of its plan; the notes of these plans are
     /// written.
     planned: BTreeMap<String, (CommitId, CommitId)>,
 }
 
 impl Previewer {
-    /// Plans branches of the importer's source.
+    /// Plans branches of the given source.
     pub fn new(importer: Arc<SourceSync>) -> Self {
         Self { importer, planned: BTreeMap::new() }
     }
 
-    /// Plans whenever a branch may have moved, or the running commit has changed, while this server
+    /// Plans whenever a branch may have moved, or the applied commit has changed, while this server
     /// leads, until `stop`.
     pub async fn run(mut self, nudge: Arc<Notify>, stop: CancellationToken) {
         let mut roles = self.importer.store.roles();
@@ -248,7 +250,7 @@ impl Previewer {
         Ok(tokio::task::spawn_blocking(fetch).await??)
     }
 
-    /// The note that a tip lacks.
+    /// The note that is missing for a tip.
     async fn note(
         &self,
         tip: &CommitId,

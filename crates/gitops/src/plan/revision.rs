@@ -20,7 +20,7 @@ use crate::{
 pub(crate) const GIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl SourceSync {
-    /// Plans a revision: as it is, or merged into the running commit.
+    /// Plans a revision: as it is, or merged into the applied commit.
     pub async fn plan_revision(
         &self,
         revision: String,
@@ -69,8 +69,7 @@ impl SourceSync {
         Ok(plan)
     }
 
-    /// The commit for a person's input: a full id, an abbreviation, or a branch or tag of the
-    /// remote.
+    /// The commit for a user's input: a full id, an abbreviation, or a branch or tag of the remote.
     pub async fn resolve(&self, revision: String) -> Result<CommitId, Failure> {
         let mirror = self.mirror.clone();
         let found =

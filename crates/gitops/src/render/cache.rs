@@ -23,16 +23,16 @@ use super::{
 };
 use crate::error::Error;
 
-/// Most commits in a row that are read as a difference; the next commit is listed whole, because
-/// the limits of a whole commit (files, bytes) are only checked then.
+/// Maximum number of consecutive commits that are read as a diff; the next commit is listed in
+/// full, because the per-commit limits (files, bytes) are only checked then.
 const DIFFS_MAX: u32 = 100;
 
-/// Least number of files that several threads render; for fewer files, starting threads costs more
+/// Minimum number of files for parallel rendering; for fewer files, starting threads costs more
 /// than it saves.
 const PARALLEL_FILES_MIN: usize = 64;
 
-/// Most threads that render. More threads would take the processors from the log while a large
-/// commit is read.
+/// Maximum number of render threads. More would take CPU from the Raft log while a large commit is
+/// read.
 const THREADS_MAX: usize = 4;
 
 /// Files that a thread takes at a time.
@@ -52,7 +52,7 @@ pub(crate) struct RenderedCommit {
     /// of a difference.
     problems: Vec<Problem>,
     diffs: u32,
-    /// The commit that this server admitted last, and the keys whose files have changed since then.
+    /// The commit that this server accepted last, and the keys whose files have changed since then.
     admitted: Option<CommitId>,
     touched: BTreeSet<Key>,
 }
@@ -71,8 +71,8 @@ impl RenderedCommit {
         Self::read_from(&|| mirror.reader(), commit, root, before, keyring, bases)
     }
 
-    /// Reads a commit: from its difference to `before` where the difference is exact, else whole,
-    /// but with the unchanged files of `before`.
+    /// Reads a commit: from its diff against `before` if the diff is exact, otherwise in full,
+    /// reusing the unchanged files of `before`.
     pub(crate) fn read_from(
         open: &dyn Fn() -> git::Result<Reader>,
         commit: &CommitId,
@@ -86,7 +86,8 @@ impl RenderedCommit {
         let fault = match reader.at(commit, render::IGNORE_FILE)? {
             At::Link | At::Submodule => Some(Problem {
                 file: render::IGNORE_FILE.to_owned(),
-                message: "is a link, which is not followed; commit the file itself".to_owned(),
+                message: "is a symbolic link, which is not followed; commit the file itself"
+                    .to_owned(),
                 ..Problem::default()
             }),
             _ => Ignore::fault(&rules),
@@ -96,7 +97,7 @@ impl RenderedCommit {
         let exact = |b: &Self| b.problems.is_empty() && b.diffs < DIFFS_MAX && b.rules == rules;
         let mut known = before.unwrap_or_else(|| Self::nothing(commit));
         let diff = match exact(&known) && !known.blobs.is_empty() {
-            // A new mirror may lack the older commit: then all files are listed.
+            // A new mirror may be missing the older commit: then all files are listed.
             true => reader.diff(&known.commit, commit, root, &is_wanted, &Limits::default()).ok(),
             false => None,
         };
@@ -150,7 +151,7 @@ impl RenderedCommit {
     }
 
     /// Compares a whole listing with this commit: returns the new or changed files, and the paths
-    /// that are gone.
+    /// that no longer exist.
     fn against(&mut self, files: Files) -> (Vec<File>, Vec<String>) {
         self.problems = files.problems;
         let listed: BTreeSet<&str> = files.files.iter().map(|f| f.path.as_str()).collect();
@@ -160,8 +161,8 @@ impl RenderedCommit {
         (files.files.into_iter().filter(is_new).collect(), gone)
     }
 
-    /// Reads the changed files: kustomizations first, because they decide which files are manifests
-    /// of their own.
+    /// Reads the changed files: kustomizations first, because they decide which files are
+    /// standalone manifests.
     fn take(
         &mut self,
         reader: Reader,
@@ -191,8 +192,8 @@ impl RenderedCommit {
         Ok(())
     }
 
-    /// The files to render after folders got or lost a kustomization: the changed files, and those
-    /// that are now manifests of their own. Files that no longer are manifests of their own are
+    /// The files to render after directories got or lost a kustomization: the changed files, and
+    /// those that are now standalone manifests. Files that no longer are standalone manifests are
     /// removed.
     fn plain_after_layout_change(&mut self, changed: &[File]) -> Vec<File> {
         let changed: BTreeSet<&str> = changed.iter().map(|file| file.path.as_str()).collect();
@@ -216,7 +217,7 @@ impl RenderedCommit {
     }
 
     /// Whether a path that the kustomizations read differs between two commits, inside or outside
-    /// the folder of the source.
+    /// the directory of the source.
     pub(crate) fn reads_differ(
         &self,
         reader: &Reader,
@@ -249,12 +250,12 @@ impl RenderedCommit {
         &self.manifests
     }
 
-    /// Whether the file at a path is a manifest of its own: no kustomization covers its folder.
+    /// Whether the file at a path is a standalone manifest: no kustomization covers its directory.
     pub(crate) fn is_plain(&self, path: &str) -> bool {
         Ignore::parse(&self.rules).is_manifest(path) && self.built.is_plain(path)
     }
 
-    /// The folders whose kustomizations read a path.
+    /// The directories whose kustomizations read a path.
     pub(crate) fn readers(&self, path: &str) -> Vec<String> {
         self.built.readers(path)
     }
@@ -277,20 +278,20 @@ impl RenderedCommit {
         });
         let Some((key, at)) = by else { return problem };
         let message = format!(
-            "it puts labels into the selector of {key}, which cannot change: write them under \
-             `labels:` with `includeSelectors: false`"
+            "adds labels to the selector of {key}, which is immutable: move them to `labels:` with \
+             `includeSelectors: false`"
         );
         Problem { message, ..at }
     }
 
-    /// The problems of the tree itself. A problem in a folder with a kustomization is only reported
-    /// by the kustomization that names the path.
+    /// The problems of the tree itself. A problem in a directory with a kustomization is only
+    /// reported by the kustomization that names the path.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let matters = |problem: &&Problem| self.built.is_plain(&problem.file);
         self.problems.iter().filter(matters).chain(&self.rules_fault).cloned().collect()
     }
 
-    /// The folders of Helm charts, whose files are not read.
+    /// The directories of Helm charts, whose files are not read.
     pub(crate) fn charts(&self) -> impl Iterator<Item = &SmolStr> {
         self.built.charts()
     }

@@ -26,9 +26,9 @@ pub(crate) struct RenderedKustomizations {
     layout: Layout,
     /// Whether the layout changed since the roots were rendered.
     unsettled: bool,
-    /// The rendered kustomizations, by folder.
+    /// The rendered kustomizations, by directory.
     roots: OrdMap<SmolStr, Arc<Root>>,
-    /// The folders whose kustomizations read a path.
+    /// The directories whose kustomizations read a path.
     readers: OrdMap<SmolStr, OrdSet<SmolStr>>,
     /// The other repositories that the kustomizations build on; `None` before the first commit was
     /// read.
@@ -66,17 +66,17 @@ impl RenderedKustomizations {
         self.roots.is_empty()
     }
 
-    /// Whether a file is a manifest of its own.
+    /// Whether a file is a standalone manifest.
     pub(crate) fn is_plain(&self, path: &str) -> bool {
         self.layout.is_plain(path)
     }
 
-    /// The folders of Helm charts, which the cluster does not read.
+    /// The directories of Helm charts, which the cluster does not read.
     pub(crate) fn charts(&self) -> impl Iterator<Item = &SmolStr> {
         self.layout.charts()
     }
 
-    /// The folders whose kustomizations read a path.
+    /// The directories whose kustomizations read a path.
     pub(crate) fn readers(&self, path: &str) -> Vec<String> {
         let folders = self.readers.get(path);
         folders.into_iter().flatten().map(SmolStr::to_string).collect()
@@ -117,13 +117,13 @@ impl RenderedKustomizations {
         self.roots.values().find_map(|root| root.waits.as_ref())
     }
 
-    /// Adds a kustomization; returns whether its folder had none.
+    /// Adds a kustomization; returns whether its directory had none.
     pub(crate) fn learn(&mut self, path: &str, bytes: &[u8]) -> bool {
         self.unsettled = true;
         self.layout.put(path, bytes)
     }
 
-    /// Removes a path; returns whether its folder has no kustomization left.
+    /// Removes a path; returns whether its directory has no kustomization left.
     pub(crate) fn forget(&mut self, path: &str) -> bool {
         if !Layout::is_shaped_by(path) {
             return false;
@@ -133,7 +133,7 @@ impl RenderedKustomizations {
     }
 
     /// The paths that kustomizations read and that differ between two commits, inside or outside
-    /// the folder of the source; `None` when the difference is unknown.
+    /// the directory of the source; `None` when the difference is unknown.
     pub(crate) fn changed(
         &self,
         reader: &Reader,
@@ -224,7 +224,7 @@ impl RenderedKustomizations {
             if let Some(error) = failed {
                 return Err(error.into());
             }
-            if !open.fetch_lacking() {
+            if !open.fetch_missing() {
                 break (proven(result, keyring), seen, wanted, budget);
             }
         };
@@ -316,15 +316,15 @@ impl<'a, 'b> CommitFiles<'a, 'b> {
 pub(crate) fn found(reader: &Reader, at: At) -> git::Result<PathContent> {
     Ok(match at {
         At::File(blob) if reader.bytes(blob)? > FILE_BYTES_MAX => {
-            PathContent::Unusable(format!("has more than {FILE_BYTES_MAX} bytes: split it"))
+            PathContent::Unusable(format!("is larger than {FILE_BYTES_MAX} bytes: split it"))
         }
         At::File(blob) => PathContent::File(Arc::from(reader.read(blob)?)),
-        At::Folder => PathContent::Folder,
+        At::SourceDirectory => PathContent::SourceDirectory,
         At::Link => PathContent::Unusable(
-            "is a symbolic link, which is not followed: name what it leads to".to_owned(),
+            "is a symbolic link, which is not followed; use the path of its target".to_owned(),
         ),
         At::Submodule => PathContent::Unusable(
-            "is a submodule, which is not followed: commit its files themselves".to_owned(),
+            "is a submodule, which is not followed; commit its files directly".to_owned(),
         ),
         At::Nothing => PathContent::Nothing,
     })

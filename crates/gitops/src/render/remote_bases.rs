@@ -1,5 +1,5 @@
 //! The other repositories that a commit builds on. The kustomizations of a commit read copies that
-//! are kept beside the mirror; a missing copy is fetched between two renderings, so that no
+//! are kept next to the mirror; a missing copy is fetched between two renderings, so that no
 //! rendering waits for a remote.
 
 use std::{
@@ -15,8 +15,8 @@ use state::View;
 
 use super::{kustomizations::found, remote_file};
 
-/// Most other repositories that one commit may build on. Each has at most `git`'s `BASE_BYTES_MAX`,
-/// so together they have at most 2 GiB, the limit for a source itself.
+/// Maximum number of other repositories that one commit may build on. Each has at most `git`'s
+/// `BASE_BYTES_MAX`, so together they have at most 2 GiB, the limit for a source itself.
 const BASES_MAX: usize = 32;
 
 /// Seconds that all fetches for one commit may take together, as for one fetch of its source.
@@ -35,14 +35,14 @@ const FILE: &str = "file";
 /// The reason why a base cannot be read.
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
-    /// A reason that may pass, such as a remote that does not answer.
+    /// A transient failure, such as an unreachable remote.
     Later(String),
-    /// A mistake in the kustomization that only a new commit can fix.
+    /// An error in the kustomization that only a new commit can fix.
     Never(String),
 }
 
 impl Failure {
-    /// Decides whether an error of Git may pass.
+    /// Decides whether a Git error is transient.
     pub(crate) fn of(error: &git::Error) -> Self {
         use git::Error as E;
         match error {
@@ -85,7 +85,7 @@ impl RemoteBases {
     pub(crate) fn prefetch(&self) -> git::Result<()> {
         let within = Duration::from_secs(FETCH_SECONDS_MAX);
         for (base, id) in self.remembered() {
-            if self.kept.cached(name_of(&base), Some(id))?.is_none()
+            if self.kept.cached(&base.url, reference_of(&base), Some(id))?.is_none()
                 && let Err(failure) = self.fetch(&base, Some(id), within)
             {
                 tracing::debug!(event = "base not kept up", %base, why = failure.why());
@@ -102,7 +102,7 @@ impl RemoteBases {
         within: Duration,
     ) -> Result<(Reader, CommitId), Failure> {
         let kept = match base.reference {
-            Some(_) => self.kept.fetch(name_of(base), pinned, within),
+            Some(_) => self.kept.fetch(&base.url, reference_of(base), pinned, within),
             None => {
                 let bytes = remote_file::read(&self.kept, &base.url, within)?;
                 self.kept.store_file(&base.url, FILE, &bytes, pinned)
@@ -136,7 +136,11 @@ impl RemoteBases {
 
 /// The name under which a base is kept.
 fn name_of(base: &RemoteBase) -> (&str, &str) {
-    (&base.url, base.reference.as_deref().unwrap_or_default())
+    (&base.url, reference_of(base))
+}
+
+fn reference_of(base: &RemoteBase) -> &str {
+    base.reference.as_deref().unwrap_or_default()
 }
 
 /// The bases that are read while one commit is rendered.
@@ -164,13 +168,15 @@ impl<'a> OpenBases<'a> {
             let known = self.others.iter().chain(self.open.keys()).chain(&self.lacking);
             let known: BTreeSet<&RemoteBase> = known.filter(|known| *known != base).collect();
             let opened = if known.len() >= BASES_MAX {
-                let why = format!("the commit builds on more than {BASES_MAX} other repositories");
+                let why = format!("the commit has more than {BASES_MAX} remote bases");
                 Err(Failure::Never(why))
-            } else if let Some(opened) = self.bases.kept.cached(name_of(base), pinned)? {
+            } else if let Some(opened) =
+                self.bases.kept.cached(&base.url, reference_of(base), pinned)?
+            {
                 Ok(opened)
             } else {
                 self.lacking.insert(base.clone());
-                return Ok(PathContent::Unusable("is not here".to_owned()));
+                return Ok(PathContent::Unusable("has not been fetched".to_owned()));
             };
             self.open.insert(base.clone(), opened);
         }
@@ -179,12 +185,12 @@ impl<'a> OpenBases<'a> {
                 let inner = if base.reference.is_some() { inner } else { FILE };
                 found(reader, reader.at(commit, inner)?)
             }
-            Err(failure) => Ok(PathContent::Unusable(format!("is not taken: {}", failure.why()))),
+            Err(failure) => Ok(PathContent::Unusable(format!("cannot be used: {}", failure.why()))),
         }
     }
 
     /// Fetches the missing bases; returns whether there were any.
-    pub(crate) fn fetch_lacking(&mut self) -> bool {
+    pub(crate) fn fetch_missing(&mut self) -> bool {
         let lacking = std::mem::take(&mut self.lacking);
         let any = !lacking.is_empty();
         for base in lacking {
@@ -192,7 +198,7 @@ impl<'a> OpenBases<'a> {
             let pinned = self.bases.pinned.get(&base.to_string());
             let fetched = match left.is_zero() {
                 true => Err(Failure::Later(format!(
-                    "what the commit builds on takes more than {FETCH_SECONDS_MAX} s to fetch"
+                    "fetching the commit's remote bases took more than {FETCH_SECONDS_MAX} s"
                 ))),
                 false => self.bases.fetch(&base, pinned, left),
             };

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use git::{Bases, FILE_BYTES_MAX};
 use hyper::{StatusCode, Uri, header};
-use pki::{AskError, TrustAnchors};
+use pki::{HttpRequestError, TrustAnchors};
 
 use super::remote_bases::Failure;
 use crate::http::{REDIRECTS_MAX, ask, redirect_target};
 
 /// Reads a file within the given time. The request carries no credentials. The source must be
-/// allowed to name each URL on the way.
+/// allowed to reference every URL in the redirect chain.
 pub(crate) fn read(bases: &Bases, url: &str, within: Duration) -> Result<Vec<u8>, Failure> {
     let asking = async || follow(bases, url, Instant::now() + within).await;
     // The caller is a thread that may block, inside or outside a runtime.
@@ -38,27 +38,30 @@ async fn follow(bases: &Bases, url: &str, until: Instant) -> Result<Vec<u8>, Fai
         let answer = ask(&place, tls.clone(), until, bytes).await.map_err(|error| {
             let why = problem(&error.to_string());
             match error {
-                AskError::Malformed(_) => Failure::Never(why),
-                AskError::Unreachable(_) | AskError::Unanswered(_) => Failure::Later(why),
+                HttpRequestError::Malformed(_) => Failure::Never(why),
+                HttpRequestError::Unreachable(_) | HttpRequestError::Unanswered(_) => {
+                    Failure::Later(why)
+                }
             }
         })?;
         let head = |name| answer.headers.get(name).and_then(|value| value.to_str().ok());
         match answer.status {
             status if status.is_redirection() => {
                 let to = head(header::LOCATION);
-                let to =
-                    to.ok_or_else(|| Failure::Never(problem("its redirect has no Location")))?;
+                let to = to.ok_or_else(|| {
+                    Failure::Never(problem("the redirect has no Location header"))
+                })?;
                 url = redirect_target(&place, to);
             }
             status if status.is_success() => {
                 if head(header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html")) {
-                    let why = "is a page for people: write the address of the file itself";
+                    let why = "is an HTML page: use the URL of the raw file";
                     return Err(Failure::Never(problem(why)));
                 }
                 return answer.body().map_err(|error| Failure::Never(error.to_string()));
             }
             status => {
-                let why = problem(&format!("it answered {status}"));
+                let why = problem(&format!("the server returned {status}"));
                 let may_change = status.is_server_error()
                     || [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT]
                         .contains(&status);
@@ -66,5 +69,5 @@ async fn follow(bases: &Bases, url: &str, until: Instant) -> Result<Vec<u8>, Fai
             }
         }
     }
-    Err(Failure::Never(format!("{url}: it leads on more than {REDIRECTS_MAX} times")))
+    Err(Failure::Never(format!("{url}: more than {REDIRECTS_MAX} redirects")))
 }

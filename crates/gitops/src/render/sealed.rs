@@ -1,8 +1,9 @@
-//! Opens sealed values as late as possible: only for clients and nodes that may read them.
+//! Decrypts sealed values as late as possible: only for clients and nodes that are allowed to read
+//! them.
 //!
-//! The log and State hold ciphertext. The leader checks that it can open a file before it accepts
-//! the file. Every server opens objects in its answers to clients with the right to read them, and
-//! the leader opens the objects that it sends to the nodes of the pods that use them
+//! The Raft log and State store ciphertext. The leader checks that it can decrypt a file before
+//! accepting it. Every server decrypts objects in its responses to clients with read permission,
+//! and the leader decrypts the objects that it sends to the nodes whose pods use them
 //! (docs/adr/0027-sealed-values.md).
 
 use std::sync::Arc;
@@ -15,8 +16,8 @@ use state::{DesiredObject, View};
 
 use crate::store::Store;
 
-/// The manifests of a file. A file that is sealed as a whole is opened first, but its values stay
-/// sealed.
+/// The manifests of a file. A file that is sealed as a whole is decrypted first, but its values
+/// stay sealed.
 pub(crate) fn read_file(path: &str, bytes: &[u8], keyring: &Keyring) -> FileResult {
     let problem = |line: u32, message: String| {
         vec![Problem { file: path.to_owned(), line, field: String::new(), message }]
@@ -30,13 +31,13 @@ pub(crate) fn read_file(path: &str, bytes: &[u8], keyring: &Keyring) -> FileResu
             FileResult { problems: problem(line, message), ..nothing }
         }
         Some(Whole::Unasked) => {
-            let message = "the whole file is sealed: what it says is known to the cluster alone";
+            let message = "the whole file is sealed: only the cluster can read its contents";
             FileResult { warnings: problem(1, message.to_owned()), ..nothing }
         }
     }
 }
 
-/// The content of a path for a kustomization; a file that is sealed as a whole is opened.
+/// The content of a path for a kustomization; a file that is sealed as a whole is decrypted.
 pub(crate) fn shown(found: PathContent, keyring: &Keyring) -> PathContent {
     let PathContent::File(bytes) = &found else { return found };
     match keyring.open_whole(bytes) {
@@ -55,8 +56,8 @@ pub(crate) fn proven(mut result: FileResult, keyring: &Keyring) -> FileResult {
     result
 }
 
-/// The problems of SealedSecrets that a commit changes: each value is opened once as a check, and
-/// the plain text is dropped.
+/// The problems of SealedSecrets that a commit changes: each value is decrypted once as a check,
+/// and the plaintext is discarded.
 pub(crate) fn unopened(wanted: &[DesiredObject], keyring: &Keyring) -> Vec<Problem> {
     let wrong = |desired: &DesiredObject| {
         let why = keyring.open(&desired.object).err()?;
@@ -70,7 +71,7 @@ pub(crate) fn unopened(wanted: &[DesiredObject], keyring: &Keyring) -> Vec<Probl
         .collect()
 }
 
-/// Opens objects of State.
+/// Decrypts objects from State.
 #[derive(Clone)]
 pub struct Opener {
     store: Store,
@@ -83,7 +84,7 @@ impl Opener {
         Self { store, keyring }
     }
 
-    /// The keys that open sealed files.
+    /// The keys that decrypt sealed files.
     pub fn keyring(&self) -> Arc<Keyring> {
         self.keyring.clone()
     }
@@ -93,8 +94,8 @@ impl Opener {
         self.keyring.recipients().to_vec()
     }
 
-    /// The object with plain values. An object that cannot be opened stays as it is stored. So does
-    /// an object that is not from Git, because only checked files may be opened.
+    /// The object with decrypted values. An object that cannot be decrypted is returned as stored.
+    /// So is an object that is not from Git, because only verified files may be decrypted.
     pub fn open(&self, object: &Object) -> Object {
         let is_sealed = object.annotation(Seal::NAME).is_some();
         let view = self.store.view();
@@ -108,7 +109,7 @@ impl Opener {
         })
     }
 
-    /// An assignment for an agent, with plain values.
+    /// An assignment for an agent, with decrypted values.
     pub fn open_for_agent(&self, mut desired: AssignmentUpdate) -> AssignmentUpdate {
         for object in &mut desired.upserts {
             if object.annotation(Seal::NAME).is_some() {
@@ -118,14 +119,14 @@ impl Opener {
         desired
     }
 
-    /// The reason why an object of the running commit stays sealed, if one does. The text names no
-    /// object, because every client may read the text.
+    /// Why an object of the applied commit cannot be decrypted, if any. The message does not
+    /// identify the object, because every client can read it.
     pub fn failure(&self) -> Option<String> {
         let view = self.store.view();
         let kinds = [GroupKind::of::<Secret>(), GroupKind::of::<ConfigMap>()];
         let shut = kinds.iter().any(|kind| self.has_shut(&view, kind));
-        let why = "what is sealed cannot be opened here: give the server the key of the others \
-                   (source.decryption.ageKeyFile); its log names the files";
+        let why = "cannot decrypt sealed values on this server: give it the same key as the other servers \
+             (source.decryption.ageKeyFile); its log lists the affected files";
         shut.then(|| why.to_owned())
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use controllers::recall::PreviousCluster;
 use git::{Limits, Mirror, STATUS_BRANCH};
 
-/// Seconds that fetching the branch may take.
+/// Timeout in seconds for fetching the branch.
 const FETCH_SECONDS_MAX: u64 = 60;
 
 /// Reads the addresses and nodes on the remote's status branch; empty when the remote has none.

@@ -11,7 +11,7 @@ use crate::{
     source::SourceSync,
 };
 
-/// The number of fetches after which the importer checks whether to pack the mirror: about every
+/// The number of fetches after which the sync handle checks whether to pack the mirror: about every
 /// hour without pushes, and before the objects of status commits outgrow one pack.
 const FETCHES_PER_REPACK: u64 = 128;
 
@@ -38,7 +38,7 @@ impl SourceSync {
         result.is_ok()
     }
 
-    /// Writes the newest commit of the remote into the GitSource, when the GitSource has another
+    /// Writes the latest commit of the remote into the GitSource, when the GitSource has another
     /// one.
     async fn write_status(
         &self,
@@ -46,8 +46,8 @@ impl SourceSync {
         result: Result<(), &Error>,
     ) -> Result<(), Error> {
         let result = result.map_err(|error| (reason_of(error), error.to_string()));
-        let source = (self.name.as_str(), &self.current_spec());
-        match update_source_status(&self.store.view(), source, tip, result, clock::now())? {
+        let (name, spec) = (self.name.as_str(), self.current_spec());
+        match update_source_status(&self.store.view(), name, &spec, tip, result, clock::now())? {
             Some(write) => done(self.store.propose(vec![write]).await?),
             None => Ok(()),
         }

@@ -1,9 +1,9 @@
-//! Writes the state of the cluster to Git: status commits and notes; leader only.
+//! Writes the state of the cluster to Git as status commits and notes; leader only.
 //! [`leader::Publisher`] decides what is due.
 //!
-//! Git itself shows what is already written (the `Index:` trailer of the status branch). So neither
-//! a crash between a push and its acknowledgement nor a new leader writes a commit twice. While the
-//! remote is down, all changes wait, and are pushed in one commit when the remote answers again.
+//! Git itself records what has been written (the `Index:` trailer of the status branch), so neither
+//! a crash between a push and its acknowledgment nor a new leader writes a commit twice. While the
+//! remote is down, changes accumulate and are pushed in one commit when it is reachable again.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use delivery::{notices::NoticeReceiver, status_push};
+use delivery::{notices::NotificationReceiver, status_push};
 use git::{EARLIER_STATUS_BRANCH, Mirror, Person, STATUS_BRANCH, StatusCommit};
 use leader::{PublishPolicy, PublishWork, StatusScope, status_commit};
 use model::CommitId;
@@ -24,10 +24,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{clock, store::Store};
 
-/// Seconds that one push may take.
+/// Timeout in seconds for one push.
 const PUSH_SECONDS_MAX: u64 = 60;
 
-/// Most status commits between two counts of the branch's commits: a count reads all of them.
+/// Maximum number of status commits between two counts of the branch's commits: a count reads all
+/// of them.
 const COUNT_EVERY: usize = 256;
 
 /// The counts of the status writer, for metrics.
@@ -39,37 +40,37 @@ pub struct StatusWriterStats {
     pub failures: AtomicU64,
 }
 
-/// The reason why some work failed; it is tried again.
+/// The reason why some work failed; it is retried.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error("{0}")]
     Git(#[from] git::Error),
     #[error("log: {0}")]
     Propose(#[from] raft::ProposeError),
-    #[error("a thread of the exporter ended: {0}")]
+    #[error("a status writer thread terminated: {0}")]
     Thread(#[from] tokio::task::JoinError),
 }
 
-/// Writes the status branch and the notes, and puts notices for receivers into the outbox.
+/// Writes the status branch and the notes, and puts notifications for receivers into the outbox.
 pub struct StatusWriter {
     store: Store,
     mirror: Arc<Mirror>,
     stats: Arc<StatusWriterStats>,
-    /// The receivers of notices.
-    receivers: Vec<NoticeReceiver>,
-    /// The length at which the status branch begins again.
+    /// The receivers of notifications.
+    receivers: Vec<NotificationReceiver>,
+    /// The length at which the status branch is recreated.
     commits_max: Option<NonZero<usize>>,
     policy: PublishPolicy,
 }
 
 impl StatusWriter {
-    /// A status writer that writes through `mirror`, and puts notices for `receivers` into the
-    /// outbox.
+    /// A status writer that writes through `mirror`, and puts notifications for `receivers` into
+    /// the outbox.
     pub fn new(
         store: Store,
         mirror: Arc<Mirror>,
         stats: Arc<StatusWriterStats>,
-        receivers: Vec<NoticeReceiver>,
+        receivers: Vec<NotificationReceiver>,
         policy: PublishPolicy,
         commits_max: Option<NonZero<usize>>,
     ) -> Self {
@@ -97,7 +98,7 @@ impl StatusWriter {
                     self.stats.failures.fetch_add(1, Ordering::Relaxed);
                     tracing::warn!(event = "export failed", %error);
                     if matches!(&error, Error::Git(error) if error.is_rejection()) {
-                        self.record_refusal(Some(&error.to_string())).await;
+                        self.record_push_rejection(Some(&error.to_string())).await;
                     }
                 }
                 let pushed = self.stats.commits.load(Ordering::Relaxed);
@@ -108,7 +109,7 @@ impl StatusWriter {
                 continue;
             } else {
                 if publisher.is_healthy() {
-                    self.record_refusal(None).await;
+                    self.record_push_rejection(None).await;
                 }
                 wake_at = publisher.wake_at(&view, clock::now());
             }
@@ -121,9 +122,9 @@ impl StatusWriter {
         }
     }
 
-    /// Shows in the main source whether the remote refuses pushes. A write that conflicts with
+    /// Shows in the main source whether the remote rejects pushes. A write that conflicts with
     /// another one is repeated after the next push.
-    async fn record_refusal(&self, refusal: Option<&str>) {
+    async fn record_push_rejection(&self, refusal: Option<&str>) {
         let recording = async {
             if let Some(write) = status_push::record(&self.store.view(), refusal, clock::now())? {
                 self.store.propose(vec![write]).await?;
@@ -135,7 +136,7 @@ impl StatusWriter {
         }
     }
 
-    /// Lets the status branch begin again if it is too long.
+    /// Recreates the status branch if it is too long.
     async fn shorten(&self, commits_max: usize) {
         let (mirror, within) = (self.mirror.clone(), Duration::from_secs(PUSH_SECONDS_MAX));
         let shorten = move || {
@@ -153,7 +154,7 @@ impl StatusWriter {
             Err(error) => tracing::warn!(
                 event = "status branch stays long",
                 %error,
-                "allow forced pushes to mainstay/*, or set source.statusCommitsMax to 0"
+                "allow force pushes to mainstay/*, or set source.statusCommitsMax to 0"
             ),
         }
     }
@@ -189,7 +190,7 @@ async fn status(
 ) -> Result<bool, Error> {
     let (mirror, view) = (mirror.clone(), view.clone());
     // A large commit changes thousands of files, which would block the threads of sessions and the
-    // log.
+    // Raft log.
     let pushed = tokio::task::spawn_blocking(move || {
         let Some(commit) = status_commit(&view, term, scope) else { return Ok(None) };
         let commit = StatusCommit {

@@ -27,7 +27,7 @@ pub(crate) enum ReadPurpose {
     Plan,
     /// To plan its changes without checking the signature; the result is not kept.
     Unsigned,
-    /// To restore objects of the running commit, which was checked when it was admitted.
+    /// To restore objects of the applied commit, which was checked when it was accepted.
     Again,
     /// To make an automatic rollback the head: the cluster trusts its own commit.
     Own,

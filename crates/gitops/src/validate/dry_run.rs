@@ -7,13 +7,13 @@ use state::View;
 use crate::source::SourceSync;
 
 impl SourceSync {
-    /// All problems for which a candidate would be refused, except the objections of webhooks.
+    /// All problems for which a candidate would be rejected, except webhook denials.
     pub(crate) fn validate(&self, view: &View, candidate: &Candidate) -> Vec<Problem> {
         if !candidate.problems.is_empty() {
             return candidate.problems.clone();
         }
         let quota =
-            self.store.quota().refusal_of_commit(view, &candidate.wanted, &candidate.deletes);
+            self.store.quota().commit_rejection(view, &candidate.wanted, &candidate.deletes);
         match quota {
             Some(message) => vec![Problem { message, ..Problem::default() }],
             None => intake::trial(view, candidate),

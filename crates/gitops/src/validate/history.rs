@@ -15,7 +15,8 @@ impl History for MirrorHistory<'_> {
         Ok((commit.parents, format!("{}\n{}", commit.subject, commit.body)))
     }
 
-    /// The mirror lacks the commits of other repositories, and those that a rewrite has dropped.
+    /// The mirror is missing the commits of other repositories, and those that a rewrite has
+    /// dropped.
     fn contains(&self, later: &CommitId, earlier: &CommitId) -> bool {
         self.0.contains(later, earlier).is_ok_and(|contains| contains)
     }

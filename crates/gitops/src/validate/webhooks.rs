@@ -1,4 +1,4 @@
-//! Lets policies and webhooks change the objects of a commit, and asks webhooks whether they refuse
+//! Runs mutating policies and webhooks on the objects of a commit, and calls webhooks to validate
 //! them, before the commit becomes the head.
 
 use std::collections::BTreeMap;
@@ -19,17 +19,17 @@ use state::{Command, DesiredObject, Entry, Expect, Op, Origin, Part, State, View
 
 use crate::error::Error;
 
-/// Most objects about which webhooks are asked at once: a webhook that does not answer delays a
-/// commit of some hundred objects by minutes, not by hours.
+/// Maximum number of objects reviewed by webhooks concurrently, so that an unresponsive webhook
+/// delays a commit of a few hundred objects by minutes, not hours.
 const AT_ONCE: usize = 32;
 
 /// The webhooks' answer about one object, with the object's index in the commit (`None` for a
 /// deletion) and its origin.
 type PendingReview<'a> = BoxFuture<'a, (Option<usize>, &'a Origin, Result<Review, Veto>)>;
 
-/// Lets webhooks change the objects that a commit adds or changes, and returns their objections to
-/// these objects and to deletions. A required webhook that does not answer is an error, and the
-/// commit is tried again later.
+/// Lets webhooks mutate the objects that a commit adds or changes, and returns their denials of
+/// these objects and of deletions. A required webhook that does not respond is an error, and the
+/// commit is retried later.
 pub(crate) async fn review(
     caller: &dyn WebhookCaller,
     view: &View,
@@ -76,7 +76,7 @@ fn problem(origin: &Origin, message: &str) -> Problem {
     Problem { file, line, message: origin.explain(message), ..Problem::default() }
 }
 
-/// Asks all webhooks about one object, unless the commit itself defines the object's kind.
+/// Calls all webhooks for one object, unless the commit itself defines the object's kind.
 async fn review_object(
     caller: &dyn WebhookCaller,
     view: &View,

@@ -7,14 +7,13 @@ use model::CommitId;
 
 use crate::status::status_writer;
 
-/// A reference that only mainstay uses: a push to it proves the right to write without changing a
-/// branch.
+/// A ref that only mainstay uses: pushing to it verifies write access without changing a branch.
 const NOTES_REFERENCE: &str = "refs/notes/mainstay-bootstrap";
 
 /// The text of the note on that reference.
-const NOTE: &str = "A cluster of mainstay follows this branch.\n";
+const NOTE: &str = "A mainstay cluster syncs from this branch.\n";
 
-/// The commit with which a cluster begins.
+/// The initial commit of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FirstCommit {
     /// The tip of the branch.
@@ -31,7 +30,7 @@ pub fn first_commit(
     within: Duration,
 ) -> git::Result<FirstCommit> {
     let message = Message {
-        subject: "Begin what the cluster runs".to_owned(),
+        subject: "Initialize the cluster repository".to_owned(),
         trailers: vec![("Via".to_owned(), "mainstay bootstrap".to_owned())],
         ..Message::default()
     };

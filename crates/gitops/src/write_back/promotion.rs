@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl SourceSync {
-    /// Merges a revision into the desired branch, unless the cluster would refuse the result.
+    /// Merges a revision into the desired branch, unless the cluster would reject the result.
     pub async fn promote(&self, revision: String, who: Peer) -> Result<CommitId, Failure> {
         let tip = self.resolve(revision.clone()).await?;
         let plan = self.plan_commit(tip.clone(), PlanMode::Merged).await?;
@@ -38,7 +38,7 @@ impl SourceSync {
         Ok(pushed.map_err(|e| api_failure(&e))?.commit)
     }
 
-    /// Lets the newest commit through, if it only waits for an approval.
+    /// Approves the latest commit, if it is only waiting for approval.
     pub async fn approve(
         &self,
         commit: CommitId,
@@ -47,20 +47,20 @@ impl SourceSync {
     ) -> Result<CommitId, Failure> {
         let view = self.store.view();
         let known = view.get::<Commit>("", commit.as_str());
-        let unseen = || Failure::not_found(format!("the cluster has not seen the commit {commit}"));
+        let unseen = || Failure::not_found(format!("the cluster has not seen commit {commit}"));
         let status = known.ok_or_else(unseen)?.status.clone();
         let (mirror, author) = (self.mirror.clone(), person(&who));
         let push = move || {
             let facts = mirror.reader()?.commit(&commit)?;
             let Some(mut trailers) = approval(&status, &facts.trailers, &reason) else {
                 let what = format!("commit {commit}");
-                let reason = "does not wait for an approval".to_owned();
+                let reason = "is not waiting for approval".to_owned();
                 return Err(git::Error::Argument { what, reason });
             };
             trailers.push(("Via".to_owned(), "mainstay approve".to_owned()));
             let message = Message {
                 subject: format!("Approve \"{}\"", facts.subject),
-                body: format!("{reason}\n\nThis lets commit {commit} through."),
+                body: format!("{reason}\n\nThis approves commit {commit}."),
                 trailers,
             };
             mirror.approve(&commit, &message, &author, &status_writer::committer(), GIT_TIMEOUT)

@@ -65,8 +65,8 @@ impl SourceSync {
     }
 }
 
-/// Puts the unpushed commits of a source into a mirror that lacks them, because another server made
-/// them.
+/// Puts the unpushed commits of a source into a mirror that is missing them, because another server
+/// made them.
 pub(crate) fn load_unpushed(mirror: &Mirror, view: &View, source: &str) -> git::Result<()> {
     let head = view.head_of(source).filter(|_| unpushed::of(view, source).is_some());
     let Some(head) = head else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! Rollbacks: automatic ones after a failed rollout, and those that a person asks for.
+//! Rollbacks: automatic ones after a failed rollout, and those that a user asks for.
 //! [`delivery::rollback`] builds them; here they are checked, committed and applied.
 
 use std::time::Duration;
@@ -35,7 +35,7 @@ struct ManualRollback {
 
 impl SourceSync {
     /// Rolls back a commit whose rollout failed, without the remote. Returns whether that is
-    /// settled; otherwise it is tried again.
+    /// settled; otherwise it is retried.
     pub(crate) async fn roll_back(&self, bad: &CommitName) -> bool {
         let mut result = self.try_roll_back(bad, false).await;
         // A new leader may not have fetched the commits yet.
@@ -106,7 +106,7 @@ impl SourceSync {
         Ok((!is_admitted).then(|| format!("its revert {} was rejected", commit.short())))
     }
 
-    /// Previews or performs the rollback that a person asks for. Leader only.
+    /// Previews or performs the rollback that a user asks for. Leader only.
     pub async fn rollback(
         &self,
         request: RollbackRequest,
@@ -131,7 +131,7 @@ impl SourceSync {
         let pending = unpushed::of(&view, MAIN_SOURCE);
         if target.is_none() && pending.is_some_and(|p| p.commits.iter().any(|c| c.held.is_some())) {
             report.notice =
-                Some(format!("{} runs already, and only has to be pushed", head.short()));
+                Some(format!("{} is already applied and only needs to be pushed", head.short()));
             if !request.dry_run {
                 self.record(|view| unpushed::released(view, MAIN_SOURCE))
                     .await
@@ -159,7 +159,8 @@ impl SourceSync {
         if !plan.problems.is_empty() {
             return Err(CommitFailure::Refused(plan.problems));
         }
-        // The person decided by what one commit runs, so the rollback is never made on another.
+        // The user's decision was based on a specific applied commit, so the rollback is never made
+        // on another.
         let entry: UnpushedCommit = rollback.unpushed(&commit);
         let shown = request.head.unwrap_or_else(|| head.to_string());
         let make = |_: View, parent: Option<CommitId>| {
@@ -216,6 +217,6 @@ impl SourceSync {
 }
 
 fn moved() -> CommitFailure {
-    let why = "another commit was admitted meanwhile: look at the rollback again";
+    let why = "another commit was applied in the meantime: review the rollback again";
     CommitFailure::Forbidden(why.to_owned())
 }

@@ -1,5 +1,5 @@
-//! Runs commits before they are on the branch, pushes them, and rebases them when the branch moves
-//! (docs/adr/0075-unpushed-commits.md). [`delivery::unpushed`] decides; leader only.
+//! Applies commits before they are on the branch, pushes them, and rebases them when the branch
+//! moves (docs/adr/0075-unpushed-commits.md). [`delivery::unpushed`] decides; leader only.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::{
     apply::Webhooks, clock, error::Error, source::SourceSync, validate::candidate::ReadPurpose,
 };
 
-/// Seconds that one push may take.
+/// Timeout in seconds for one push.
 const PUSH_SECONDS_MAX: u64 = 60;
 
 /// What remains to do after an attempt to push.
@@ -24,7 +24,7 @@ pub(crate) enum AfterPush {
     Rest,
     /// To fetch the branch, which has moved.
     Fetch,
-    /// To run the tip of the branch instead, because this server lacks the commits.
+    /// To run the tip of the branch instead, because this server is missing the commits.
     Abandon,
 }
 
@@ -32,7 +32,8 @@ pub(crate) enum AfterPush {
 pub(crate) enum RebaseOutcome {
     /// The source runs the tip with its unpushed commits on top.
     Running,
-    /// The tip must be judged alone. If it is admitted, these commands report the dropped commits.
+    /// The tip must be evaluated alone. If it is accepted, these commands report the dropped
+    /// commits.
     TipAlone(Vec<Command>),
 }
 
@@ -55,8 +56,8 @@ impl SourceSync {
         self.apply_candidate(view, candidate, first, webhooks).await
     }
 
-    /// Records the unpushed commits that `tip` contains: a push arrived without an answer, or a
-    /// person merged the proposed branch. The caller holds the commit lock.
+    /// Records the unpushed commits that `tip` contains: a push succeeded without a response, or a
+    /// user merged the proposed branch. The caller holds the commit lock.
     pub(crate) async fn confirm_pushed(&self, tip: &CommitId) -> Result<(), Error> {
         let view = self.store.view();
         if unpushed::of(&view, &self.name).is_none_or(|pending| pending.base == tip.as_str()) {
@@ -146,8 +147,8 @@ impl SourceSync {
         Ok(AfterPush::Rest)
     }
 
-    /// Runs the tip of the branch in place of unpushed commits that this server cannot get. A fetch
-    /// may have brought what it lacked.
+    /// Applies the tip of the branch instead of unpushed commits that this server cannot get. A
+    /// fetch may have retrieved the missing commits.
     pub(crate) async fn abandon_unpushed(&self, tip: &CommitId) -> Result<(), Error> {
         let _lock = self.commit_lock.lock().await;
         if self.in_repository(&self.store.view(), |repository| repository.has_unpushed()).await?? {

@@ -1,4 +1,4 @@
-//! The changes that filters make to requests and answers.
+//! The changes that filters make to requests and responses.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use crate::{
     request::{Part, escape},
 };
 
-/// The changes of the requests to one Service, and of its answers.
+/// The changes to the requests to one Service, and to its responses.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Changes {
     /// The changes of headers for the pod, in this order.
@@ -26,12 +26,12 @@ pub struct Changes {
     pub host: Option<String>,
     /// The Services that get copies.
     pub mirrors: Vec<Mirror>,
-    /// The longest time until the answer begins.
+    /// The timeout for the start of the response.
     pub duration_max: Option<Duration>,
     pub(super) rewrite: Option<UrlRewrite>,
 }
 
-/// A Service that gets copies of requests, and whose answers are ignored.
+/// A Service that gets copies of requests, and whose responses are ignored.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mirror {
     /// The Service.

@@ -42,7 +42,7 @@ pub(super) struct Listeners {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Port {
     is_tls: bool,
-    /// By host of the listener. A request uses only the listener with the most exact host.
+    /// By host of the listener. A request uses only the listener with the most specific host.
     listeners: BTreeMap<String, Listener>,
 }
 
@@ -52,7 +52,7 @@ struct Listener(BTreeMap<String, Vec<(RequestMatch, Arc<Rule>)>>);
 
 /// The rule that handles a request.
 pub(super) struct Match<'a> {
-    /// How exact the host of the route is.
+    /// How specific the host of the route is.
     pub(super) precision: usize,
     matched: &'a RequestMatch,
     rule: &'a Rule,
@@ -155,7 +155,7 @@ impl Listeners {
         }
     }
 
-    /// The rule for a request, from the most exact host that has one.
+    /// The rule for a request, from the most specific host that has one.
     pub(super) fn find(&self, request: &Request<'_>, owners: &HostOwners) -> Option<Match<'_>> {
         let port = self.ports.get(&request.listener)?;
         let listener = candidates(request.host).find_map(|host| port.listeners.get(&host))?;
@@ -168,7 +168,7 @@ impl Listeners {
         })
     }
 
-    /// The certificate for a host, and how exact its name is.
+    /// The certificate for a host, and how specific its name is.
     pub(super) fn certificate(&self, host: &str) -> Option<(usize, &Certificate)> {
         let mut known = candidates(host).filter(|_| !self.certificates.is_empty());
         known.find_map(|name| Some((precision(&name), self.certificates.get(&name)?)))
@@ -184,7 +184,7 @@ impl Listeners {
     }
 }
 
-/// The keys under which the entries for a host are stored, the most exact first. Unlike for
+/// The keys under which the entries for a host are stored, the most specific first. Unlike for
 /// Ingresses, a wildcard stands for any number of labels.
 fn candidates(host: &str) -> impl Iterator<Item = String> {
     let dots = host.match_indices('.').map(|(at, _)| format!("*{}", &host[at..]));

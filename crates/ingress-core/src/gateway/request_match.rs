@@ -47,7 +47,8 @@ impl TextRule {
 }
 
 impl RequestMatch {
-    /// An invalid regular expression matches all that it might mean; its route denies the requests.
+    /// An invalid regular expression matches everything that it might have matched; its route
+    /// denies the requests.
     pub(super) fn of(matched: &HttpMatch) -> Self {
         let header = |header: &ValueMatch| Some((header.name.to_ascii_lowercase(), value(header)?));
         let parameter = |parameter: &ValueMatch| Some((parameter.name.clone(), value(parameter)?));

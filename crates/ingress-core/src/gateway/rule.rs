@@ -22,17 +22,17 @@ use crate::{
     cors,
 };
 
-/// Most seconds for which a pod may be silent if a route sets no limit for answers: a day.
-const SILENCE_SECONDS_MAX: u64 = 86_400;
+/// The idle timeout for a pod if a route sets no response timeout, in seconds: one day.
+const IDLE_TIMEOUT_SECONDS: u64 = 86_400;
 
 /// One rule of a route.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Rule {
-    /// The route that is named in answers of the proxy itself.
+    /// The route to which the proxy's own responses are attributed.
     own: Arc<Route>,
     backends: Vec<Backend>,
     responders: Responders,
-    /// Whether the route has a setting that cannot be carried out, which may restrict access.
+    /// Whether the route has a setting that cannot be applied and that may restrict access.
     is_closed: bool,
 }
 
@@ -53,7 +53,7 @@ struct Responders {
 }
 
 impl Responders {
-    /// The first filter of each type counts.
+    /// The first filter of each type applies.
     fn of<'a>(filters: &(impl Iterator<Item = &'a RouteFilter> + Clone)) -> Self {
         let filter = |name: &str| filters.clone().find(|filter| filter.type_ == name);
         Self {
@@ -130,19 +130,19 @@ fn with_http2(protocol: BackendProtocol) -> BackendProtocol {
     if protocol.is_tls() { BackendProtocol::Http2Tls } else { BackendProtocol::Http2 }
 }
 
-/// The longest time until an answer begins; `None` if there is no limit.
+/// The timeout for the start of a response; `None` if there is no limit.
 fn time_max(timeouts: &RouteTimeouts) -> Option<Duration> {
     let all = [&timeouts.request, &timeouts.backend_request];
     all.into_iter().filter_map(|text| duration(text.as_deref()?)).min()
 }
 
-/// Allows pods to be silent for as long as an answer may take.
+/// Sets the idle timeouts for pods to the response timeout.
 fn settings(timeouts: &RouteTimeouts) -> IngressSettings {
     let usual = IngressSettings::default();
     let is_stated = timeouts.request.is_some() || timeouts.backend_request.is_some();
     let silence = match time_max(timeouts) {
         Some(max) => max.as_secs() + 1,
-        None if is_stated => SILENCE_SECONDS_MAX,
+        None if is_stated => IDLE_TIMEOUT_SECONDS,
         None => 0,
     };
     IngressSettings { read_seconds: usual.read_seconds.max(silence), ..usual }
@@ -159,7 +159,11 @@ impl Rule {
             Decision::Answer(Answer { status, words, headers, route: Some(self.own.clone()) })
         };
         if self.is_closed {
-            return answer(500, "the route cannot be carried out; its status says why", Vec::new());
+            return answer(
+                500,
+                "the route configuration cannot be applied; see the route status for details",
+                Vec::new(),
+            );
         }
         let backend = self.backend(request.random);
         let responders = backend.map_or(&self.responders, |backend| &backend.responders);
@@ -178,7 +182,7 @@ impl Rule {
             return answer(status, "redirected", vec![("location", location)]);
         }
         let Some(Backend { route: Some(route), changes, .. }) = backend else {
-            let words = "the route names no Service that may answer; its status says why";
+            let words = "the route has no valid backend Service; see the route status for details";
             return answer(500, words, headers);
         };
         Decision::Forward(Forward {

@@ -1,4 +1,4 @@
-//! Rules for access deny when in doubt, and one namespace cannot take the requests of another.
+//! Access rules fail closed, and one namespace cannot take over the requests of another.
 
 use super::*;
 

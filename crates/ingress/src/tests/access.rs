@@ -1,4 +1,5 @@
-//! Who a client is: by a service, a password, a certificate, or a load balancer's word.
+//! Client identification: by an authentication service, a password, a certificate, or a trusted
+//! load balancer.
 
 use std::sync::Arc;
 
@@ -42,7 +43,8 @@ fn secret(name: &str, key: &str, value: &str) -> Value {
 
 #[tokio::test]
 async fn external_auth_service_allows_or_denies_requests() {
-    // It answers with the status in the cookie, and only if it is asked as ingress-nginx asks.
+    // It responds with the status in the cookie, and only to a request in the form that
+    // ingress-nginx sends.
     let login = Backend::new(|request| {
         let header = |name: &str| request.headers().get(name).map(|v| v.to_str().unwrap());
         let is_right = request.uri() == "/check"
@@ -164,7 +166,7 @@ async fn proxy_protocol_is_accepted_only_from_trusted_proxies() {
     assert!(exchange("10.0.0.0/8").await.starts_with("HTTP/1.1 400"));
 }
 
-/// The answer for `web.example` on a connection to `host`, with or without a client certificate.
+/// The response for `web.example` on a connection to `host`, with or without a client certificate.
 async fn ask_with_tls(
     world: &World,
     host: &str,

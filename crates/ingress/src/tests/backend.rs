@@ -71,7 +71,7 @@ impl Backend {
         Self::new(move |_| Box::pin(async move { text(words) })).await
     }
 
-    /// Starts a server that answers with the head of each request.
+    /// Starts a server that responds with the head of each request.
     pub(super) async fn echoing() -> Self {
         Self::new(|request| {
             Box::pin(async move {

@@ -56,7 +56,7 @@ async fn filters_modify_request_and_response_headers() {
     assert!(!words.contains("x-old"), "{words}");
 }
 
-/// The copy is complete, and the answer to the client does not wait for the mirror.
+/// The copy is complete, and the response to the client does not wait for the mirror.
 #[tokio::test]
 async fn a_mirror_gets_a_copy_of_the_body() {
     let (sender, mut copies) = mpsc::unbounded_channel();

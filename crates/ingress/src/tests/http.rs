@@ -1,4 +1,4 @@
-//! Plain requests: their routes, their headers, and the answers without a reachable pod.
+//! Plain requests: their routes, their headers, and the responses without a reachable pod.
 
 use std::{
     net::{Ipv6Addr, SocketAddr},
@@ -55,13 +55,13 @@ async fn missing_route_or_endpoints_return_descriptive_errors() {
         world.get("/").await,
         (
             StatusCode::SERVICE_UNAVAILABLE,
-            "503 Service Unavailable: no pod is ready to answer; try again soon\n".to_owned()
+            "503 Service Unavailable: no pod is ready; try again later\n".to_owned()
         )
     );
     let (status, words) = read(world.ask(get("other.example", "/")).await).await;
     assert_eq!(
         (status, words.as_str()),
-        (StatusCode::NOT_FOUND, "404 Not Found: nothing is served at this address\n",)
+        (StatusCode::NOT_FOUND, "404 Not Found: no route matches this URL\n",)
     );
     let (status, _) = read(world.ask(get("web.example", "/../x")).await).await;
     assert_eq!(status, StatusCode::BAD_REQUEST);
@@ -87,7 +87,8 @@ async fn endpoints_are_round_robined_and_dead_ones_skipped() {
     assert_eq!(status, StatusCode::BAD_GATEWAY, "{words}");
 }
 
-/// What must not happen: an order that is sent a second time because a pod died before its answer.
+/// What must not happen: an order that is sent a second time because a pod died before its
+/// response.
 #[tokio::test]
 async fn a_request_that_reached_a_pod_is_not_sent_again() {
     let dying = TcpListener::bind(any_port()).await.unwrap();
@@ -110,7 +111,7 @@ async fn a_request_that_reached_a_pod_is_not_sent_again() {
     assert_eq!(failed.count(), 1, "{answers:?}");
 }
 
-/// In a cluster with IPv6, and not before: a firewall may know the node's IPv4 addresses alone.
+/// Only once the cluster has IPv6: a firewall may cover only the node's IPv4 addresses.
 #[tokio::test]
 async fn ipv6_clients_are_served_only_in_an_ipv6_cluster() {
     if TcpListener::bind("[::]:0").await.is_err() {
@@ -171,7 +172,7 @@ async fn backend_connection_closed_by_the_peer_is_replaced() {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut head = [0; 1024];
             let _read = stream.read(&mut head).await;
-            // The answer promises to keep the connection, but the server closes it.
+            // The response promises to keep the connection, but the server closes it.
             let _sent = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await;
         }
     });

@@ -67,7 +67,7 @@ const SITES: [Site; 8] = [
     Site { host: "cors.example", paths: &[("/", "/")], requests: &["/", "/a%2Fb?c=%2F"] },
 ];
 
-/// The headers of requests to pods, and of answers, that are compared.
+/// The headers of requests to pods, and of responses, that are compared.
 const COMPARED: [&str; 6] =
     ["host:", "x-forwarded-", "x-real-ip:", "proxy:", "location:", "access-control-allow-origin:"];
 

@@ -1,4 +1,4 @@
-//! Protocols beyond a single request and answer: streams, WebSockets, HTTP/2, gRPC.
+//! Protocols beyond a single request and response: streams, WebSockets, HTTP/2, gRPC.
 
 use std::convert::Infallible;
 
@@ -192,7 +192,7 @@ async fn https_backend_protocol_connects_over_tls() {
         let mut head = [0; 1024];
         assert!(stream.read(&mut head).await.unwrap() > 0);
         stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\nsecret").await.unwrap();
-        // Keeps the connection open until the client has read the answer.
+        // Keeps the connection open until the client has read the response.
         let _closed = stream.read(&mut head).await;
     });
     let world = World::new(all(&[at], &[("backend-protocol", "HTTPS")])).await;

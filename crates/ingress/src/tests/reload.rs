@@ -17,7 +17,7 @@ use super::{
     world::{World, all, get, read},
 };
 
-/// Starts a server that sends the second half of its answer when `go` becomes true.
+/// Starts a server that sends the second half of its response when `go` becomes true.
 async fn in_two_halves(go: watch::Receiver<bool>) -> Backend {
     Backend::new(move |_| {
         let go = go.clone();

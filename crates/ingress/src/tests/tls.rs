@@ -74,7 +74,7 @@ async fn sni_selects_the_certificate_and_a_broken_one_affects_no_other_host() {
     let answer = sender.send_request(get("web.example", "/")).await.unwrap();
     assert_eq!(read(answer).await, (StatusCode::OK, "ok".to_owned()));
 
-    // A renewed certificate is used at once.
+    // A renewed certificate is used immediately.
     let mut renewed = secret("renewed");
     renewed["metadata"]["name"] = "web".into();
     objects[3] = renewed;

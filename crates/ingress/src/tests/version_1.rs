@@ -1,4 +1,4 @@
-//! Certificates of X.509 version 1, and keys that ring refuses. The peer is OpenSSL, which checks
+//! Certificates of X.509 version 1, and keys that ring rejects. The peer is OpenSSL, which checks
 //! the signature of each handshake.
 
 use std::{

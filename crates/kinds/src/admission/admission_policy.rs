@@ -25,7 +25,7 @@ use crate::{
     meta::{field::Check, names},
 };
 
-/// Most audit annotations of one policy.
+/// Maximum number of audit annotations per policy.
 const ANNOTATIONS_MAX: usize = 20;
 const ACTIONS: [&str; 3] = ["Audit", "Deny", "Warn"];
 /// The subresources that policies apply to; the empty name is the object itself.
@@ -71,7 +71,7 @@ impl Kind for ValidatingAdmissionPolicy {
 
 /// Warns of features that a policy uses and the cluster does not support.
 fn not_acted_on(spec: &ValidatingAdmissionPolicySpec, check: &mut Check) {
-    const TEXT: &str = "accepted but not acted on yet";
+    const TEXT: &str = "accepted but not implemented yet";
     if spec.audit_annotations.as_ref().is_some_and(|list| !list.is_empty()) {
         check.warn("spec.auditAnnotations", TEXT);
     }
@@ -138,7 +138,7 @@ impl Kind for ValidatingAdmissionPolicyBinding {
             check.required(field, "at least one validation action is required");
         }
         if actions.iter().any(|action| *action == "Audit") {
-            check.warn(field, "Audit: accepted but not acted on yet");
+            check.warn(field, "Audit: accepted but not implemented yet");
         }
         let mut seen = BTreeSet::new();
         for (i, action) in spec.validation_actions.iter().enumerate() {

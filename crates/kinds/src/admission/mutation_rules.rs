@@ -1,8 +1,8 @@
 //! The rules of a MutatingAdmissionPolicy
 //! (kubernetes.io/docs/reference/access-authn-authz/mutating-admission-policy).
 //!
-//! In: a policy that was admitted, and a write. Out: the object with the changes of the policy. How
-//! an `ApplyConfiguration` is merged depends on the kind's schema, so the caller merges. Called by
+//! Input: an admitted policy and a write. Output: the object with the policy's mutations applied.
+//! Merging an `ApplyConfiguration` depends on the kind's schema, so the caller merges. Called by
 //! `policy`.
 
 use cel::{OBJECT_COST_MAX, Rule, Type};
@@ -24,9 +24,9 @@ pub struct MutationRules {
     conditions: Conditions,
     variables: Variables,
     mutations: Vec<OneMutation>,
-    /// Whether a rule that cannot be evaluated refuses the write.
+    /// Whether a rule that cannot be evaluated rejects the write.
     fails: bool,
-    /// Whether the policy looks at the object again after others changed it.
+    /// Whether the policy is reinvoked after others have changed the object.
     is_repeated: bool,
 }
 
@@ -37,8 +37,8 @@ struct OneMutation {
     rule: Result<Rule, String>,
 }
 
-/// Merges the second object, which has only the fields to set, into the first; or says why that is
-/// not allowed.
+/// Merges the second object, which has only the fields to set, into the first, or returns why that
+/// is not allowed.
 pub type Merge<'a> = &'a dyn Fn(&Json, &Json) -> Result<Json, String>;
 
 impl MutationRules {
@@ -47,7 +47,7 @@ impl MutationRules {
         Self::read(&policy.spec.clone().unwrap_or_default(), &mut Check::default())
     }
 
-    /// Like [`MutationRules::of`], and reports the mistakes in the rules.
+    /// Like [`MutationRules::of`], but also reports errors in the rules.
     pub(crate) fn read(spec: &MutatingAdmissionPolicySpec, check: &mut Check) -> Self {
         let mut scope = policy_rules::scope_of_policy(spec.param_kind.is_some());
         let conditions = spec.match_conditions.as_ref();
@@ -73,12 +73,12 @@ impl MutationRules {
         Self { conditions, variables, mutations, fails, is_repeated }
     }
 
-    /// Whether the policy looks at an object again after others changed it.
+    /// Whether the policy is reinvoked after others have changed the object.
     pub fn is_repeated(&self) -> bool {
         self.is_repeated
     }
 
-    /// Whether a failure of the policy refuses the write.
+    /// Whether a failure of the policy rejects the write.
     pub fn fails(&self) -> bool {
         self.fails
     }
@@ -133,7 +133,7 @@ fn expression(mutation: &Mutation) -> (bool, &'static str, String) {
     }
 }
 
-/// The mistake in an expression whose result cannot have the type of its mutation.
+/// The error for an expression whose result type does not match its mutation.
 fn misfit(is_patch: bool, type_: &Type) -> Option<&'static str> {
     match (is_patch, type_) {
         (_, Type::Any) | (true, Type::List(_)) => None,

@@ -53,7 +53,7 @@ pub struct PolicyRules {
     conditions: Conditions,
     variables: Variables,
     validations: Vec<OneValidation>,
-    /// Whether a rule that cannot be evaluated refuses the write.
+    /// Whether a rule that cannot be evaluated rejects the write.
     fails: bool,
 }
 
@@ -79,12 +79,12 @@ pub struct Sight<'a> {
     pub namespace: Option<&'a Json>,
 }
 
-/// The objection of a policy to an object.
+/// A violation of a policy by an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Objection {
-    /// The message: the words of the policy's author, or else the failed expression.
+    /// The policy author's message, or else the failed expression.
     pub message: String,
-    /// The reason of the answer: `Invalid`, unless the author sets another one.
+    /// The reason in the response: `Invalid`, unless the author sets another one.
     pub reason: String,
 }
 
@@ -107,7 +107,7 @@ impl PolicyRules {
         Self::read(&policy.spec.clone().unwrap_or_default(), &mut Check::default())
     }
 
-    /// Like [`PolicyRules::of`], and reports the mistakes in the rules.
+    /// Like [`PolicyRules::of`], but also reports errors in the rules.
     pub(crate) fn read(spec: &ValidatingAdmissionPolicySpec, check: &mut Check) -> Self {
         let mut scope = scope_of_policy(spec.param_kind.is_some());
         let conditions = spec.match_conditions.as_ref();
@@ -130,7 +130,7 @@ impl PolicyRules {
         Self { conditions, variables, validations, fails }
     }
 
-    /// The objections of the policy to a write.
+    /// The violations of the policy by a write.
     pub fn evaluate(&self, sight: Sight<'_>) -> Vec<Objection> {
         let mut bindings = sight.bindings();
         let mut left = OBJECT_COST_MAX;
@@ -229,11 +229,11 @@ pub(crate) fn bind_variables<'a>(
     }
 }
 
-/// The variable for the permissions of a user, which only conditions of webhooks have. It does not
-/// exist here, so a condition that uses it is accepted unchecked.
+/// The variable for a user's permissions, available only in webhook match conditions. It is not
+/// implemented, so a condition that uses it is accepted unchecked.
 const AUTHORIZER: &str = "authorizer";
 
-/// Finds the conditions of a webhook that cannot work.
+/// Reports invalid match conditions of a webhook.
 pub(crate) fn check_conditions(
     at: &str,
     conditions: Option<&Vec<MatchCondition>>,
@@ -250,8 +250,8 @@ pub(crate) fn check_conditions(
 }
 
 /// Whether a write meets the conditions of a webhook; an error names the condition that could not
-/// be evaluated. A condition with `authorizer` counts as met: its webhook is called too often
-/// rather than never.
+/// be evaluated. A condition that uses `authorizer` is treated as met, so that its webhook is
+/// called too often rather than never.
 pub fn meets_conditions(conditions: &[MatchCondition], sight: Sight<'_>) -> Result<bool, String> {
     let known = conditions.iter().filter(|one| !one.expression.contains(AUTHORIZER));
     let known: Vec<MatchCondition> = known.cloned().collect();

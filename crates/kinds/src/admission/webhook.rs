@@ -29,9 +29,9 @@ const SCOPES: [&str; 3] = ["*", "Cluster", "Namespaced"];
 const REVIEWS: [&str; 2] = ["v1", "v1beta1"];
 /// Default timeout of a webhook, in seconds.
 const TIMEOUT_SECONDS: i32 = 10;
-/// Longest timeout of a webhook, in seconds.
+/// Maximum timeout of a webhook, in seconds.
 const TIMEOUT_SECONDS_MAX: i32 = 30;
-/// Most conditions of one webhook or policy.
+/// Maximum number of conditions per webhook or policy.
 const CONDITIONS_MAX: usize = 64;
 /// The port of a webhook's Service.
 const PORT: i32 = 443;

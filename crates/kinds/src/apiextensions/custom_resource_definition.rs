@@ -17,7 +17,7 @@ use crate::{
 
 /// The port of the Service that converts versions.
 const PORT: i32 = 443;
-/// Types of printed columns.
+/// Types of printer columns.
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 
 impl Kind for CustomResourceDefinition {
@@ -182,8 +182,8 @@ fn validate_versions(spec: &CustomResourceDefinitionSpec, check: &mut Check) {
         let at = format!("spec.versions[{i}]");
         let text = names::dns1035_label(&version.name);
         check.text(&format!("{at}.name"), &version.name, text);
-        // For a definition with a single version, Kubernetes names the path of the schema from the
-        // time before there were several versions.
+        // For a definition with a single version, Kubernetes reports the legacy schema path, which
+        // predates multiple versions.
         let schema_at = match spec.versions.len() {
             1 => "spec.validation.openAPIV3Schema".to_owned(),
             _ => format!("{at}.schema.openAPIV3Schema"),

@@ -1,7 +1,7 @@
-//! Mistakes in a CustomResourceDefinition that only the API refuses, as Kubernetes does.
+//! Errors in a CustomResourceDefinition that only the API rejects, as Kubernetes does.
 //!
-//! Stored logs and old commits may hold such definitions and must stay valid, and a revert may
-//! remove a stored version. These checks are therefore not a part of a kind's validation.
+//! Stored Raft logs and old commits may contain such definitions and must stay valid, and a revert
+//! may remove a stored version. These checks are therefore not part of the kind's validation.
 
 use std::collections::BTreeSet;
 
@@ -18,14 +18,14 @@ use crate::{
     meta::field::{Check, FieldError},
 };
 
-/// Formats of printed columns.
+/// Formats of printer columns.
 const COLUMN_FORMATS: [&str; 8] =
     ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
 const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 const LIST_TYPE: &str = "x-kubernetes-list-type";
 const MAP_TYPE: &str = "x-kubernetes-map-type";
 
-/// The mistakes that a write would add to a definition; none for an object of another kind.
+/// The errors that a write would introduce in a definition; none for an object of another kind.
 pub fn new_definition_mistakes(live: Option<&Object>, wanted: &Object) -> Vec<FieldError> {
     if !wanted.key().is::<CustomResourceDefinition>() {
         return Vec::new();
@@ -114,7 +114,7 @@ fn check_conversion(conversion: &Value, check: &mut Check) {
     webhook::validate_reviews("spec.conversion.webhook.conversionReviewVersions", &versions, check);
 }
 
-/// The extensions that say how values are merged must fit the type.
+/// The extensions that control merging must match the type.
 fn check_merging(schema: &Value, at: &str, check: &mut Check) {
     if let Some(map_type) = schema[MAP_TYPE].as_str() {
         check.one_of(format!("{at}.{MAP_TYPE}"), map_type, &["atomic", "granular"]);

@@ -1,4 +1,4 @@
-//! APIServices: API groups that other servers answer.
+//! APIServices: API groups that other servers serve.
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
@@ -23,8 +23,8 @@ const PORT: i32 = 443;
 const GROUP_PRIORITY_MAX: i32 = 20_000;
 const VERSION_PRIORITY_MAX: i32 = 1000;
 
-/// Groups whose resources are answered but not stored.
-const ANSWERED: [(&str, &str); 3] = [
+/// Groups whose resources are served but not stored.
+const SERVED_ONLY: [(&str, &str); 3] = [
     ("authentication.k8s.io", "v1"),
     ("authorization.k8s.io", "v1"),
     ("metrics.k8s.io", "v1beta1"),
@@ -66,7 +66,7 @@ pub fn group_versions() -> &'static BTreeSet<(&'static str, &'static str)> {
     static ALL: LazyLock<BTreeSet<(&str, &str)>> = LazyLock::new(|| {
         let stored = registry::registry().iter().flat_map(|info| info.group_versions());
         let stored = stored.map(|(group, version, _)| (group.as_str(), version.as_str()));
-        stored.chain(ANSWERED).collect()
+        stored.chain(SERVED_ONLY).collect()
     });
     &ALL
 }
@@ -108,7 +108,7 @@ impl Kind for APIService {
         validate_priorities(&spec, check);
         validate_service(&spec, check);
         if spec.service.is_some() && is_built_in(group) {
-            let text = "the cluster serves this group itself: choose another group";
+            let text = "this API group is built in; use a different group";
             check.invalid("spec.group", group, text);
         }
     }
@@ -118,7 +118,7 @@ impl Kind for APIService {
     }
 }
 
-/// Whether no extension server may serve any version of a group.
+/// Whether a group is built in, so that no extension server may serve any version of it.
 fn is_built_in(group: &str) -> bool {
     let is_served = group_versions().iter().any(|(served, _)| *served == group);
     group != "metrics.k8s.io" && (is_served || is_kubernetes_group(group) || group == GATEWAY_GROUP)

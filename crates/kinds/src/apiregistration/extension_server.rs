@@ -6,7 +6,7 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::{
 
 use crate::Kinds;
 
-/// The type of the condition that says whether an APIService answers.
+/// The type of the condition that reports whether an APIService is available.
 pub const API_AVAILABLE: &str = "Available";
 
 /// The reason of that condition for a group that the cluster's own servers serve.
@@ -25,7 +25,7 @@ pub struct ExtensionServer {
     pub service: String,
     /// The port of the Service.
     pub port: i32,
-    /// The PEM certificates that verify the server; empty for those of the machine.
+    /// The PEM certificates that verify the server; empty to use the host's CA certificates.
     pub ca_bundle: Vec<u8>,
     /// Whether every certificate of the server is accepted.
     pub is_unverified: bool,
@@ -57,8 +57,8 @@ impl ExtensionServer {
         format!("{}.{}.svc", self.service, self.namespace)
     }
 
-    /// Whether the cluster stores objects at this group and version, so that it cannot pass their
-    /// requests on.
+    /// Whether the cluster stores objects at this group and version, so that it cannot proxy their
+    /// requests.
     pub fn is_shadowed(&self, kinds: &Kinds) -> bool {
         let mut served = kinds.iter().flat_map(|info| info.group_versions());
         served.any(|(group, version, _)| *group == self.group && *version == self.version)

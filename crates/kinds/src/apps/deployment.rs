@@ -92,7 +92,7 @@ fn validate_rolling(rolling: &RollingUpdateDeployment, check: &mut Check) {
     at_most_all(&field, &unavailable, check);
 }
 
-/// Refuses a share above 100 per cent.
+/// Rejects a percentage above 100.
 pub(crate) fn at_most_all(field: &str, share: &IntOrString, check: &mut Check) {
     if percent(share).is_some_and(|p| p > 100) {
         check.invalid(field, share, "must not be greater than 100%");
@@ -106,12 +106,12 @@ fn percent(share: &IntOrString) -> Option<u32> {
     }
 }
 
-/// Whether a share is zero, as a number or in per cent.
+/// Whether a number or percentage is zero.
 pub(crate) fn is_zero(share: &IntOrString) -> bool {
     matches!(share, Int(0)) || percent(share) == Some(0)
 }
 
-/// Validates a number or a share of pods.
+/// Validates a number or percentage of pods.
 pub(crate) fn validate_share(field: &str, share: &IntOrString, check: &mut Check) {
     match share {
         Int(n) => check.not_negative(field, Some(i64::from(*n))),

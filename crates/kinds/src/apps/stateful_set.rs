@@ -19,7 +19,7 @@ use crate::{
     meta::{field::Check, names, quantity},
 };
 
-/// Most characters of a label in the DNS.
+/// Maximum length of a DNS label.
 const NAME_MAX: usize = 63;
 const RETENTIONS: [&str; 2] = ["Retain", "Delete"];
 
@@ -89,14 +89,14 @@ impl Kind for StatefulSet {
     }
 }
 
-/// Of a claim's template only the size may change, and it may only grow.
+/// Only the size of a PVC template may change, and it may only grow.
 fn validate_claim_updates(before: &StatefulSetSpec, after: &StatefulSetSpec, check: &mut Check) {
     let field = "spec.volumeClaimTemplates";
     let (old, new) = (&before.volume_claim_templates, &after.volume_claim_templates);
     if without_sizes(old.clone()) != without_sizes(new.clone()) {
-        let text = "field is immutable, except for a larger spec.resources.requests.storage; for \
-                    another change delete the StatefulSet and create it again, which keeps its \
-                    claims unless persistentVolumeClaimRetentionPolicy.whenDeleted is Delete";
+        let text = "field is immutable, except for increasing spec.resources.requests.storage; for \
+             other changes, delete and recreate the StatefulSet, which keeps its PVCs unless \
+             persistentVolumeClaimRetentionPolicy.whenDeleted is Delete";
         return check.forbidden(field, text);
     }
     let size = |claim: &PersistentVolumeClaim| {
@@ -107,8 +107,8 @@ fn validate_claim_updates(before: &StatefulSetSpec, after: &StatefulSetSpec, che
             && Quantity::of(&new) < Quantity::of(&old)
         {
             let text = format!(
-                "a claim cannot shrink: keep {}, or copy the data into the claims of a new \
-                 StatefulSet with `mainstay volume backup` and `mainstay volume restore`",
+                "cannot shrink a PVC; keep {}, or copy the data to the PVCs of a new StatefulSet \
+                 with `mainstay volume backup` and `mainstay volume restore`",
                 old.0
             );
             check.invalid(format!("{field}[{i}].spec.resources.requests.storage"), &new.0, text);
@@ -137,7 +137,7 @@ fn claim(claim: &mut PersistentVolumeClaim) {
     claim.status = Some(PersistentVolumeClaimStatus { phase, ..Default::default() });
 }
 
-/// The template of each pod: every claim becomes a volume that containers may mount.
+/// The template of each pod: every PVC becomes a volume that containers may mount.
 fn with_claims(spec: &StatefulSetSpec) -> PodTemplateSpec {
     let mut template = spec.template.clone();
     let pod = template.spec.get_or_insert_default();

@@ -7,8 +7,8 @@ use k8s_openapi::api::{
 };
 use model::{GroupKind, Key};
 
-/// The kinds that run pods and report their progress, in the order in which people look at them.
-/// CronJobs are not among them, because their Jobs run the pods.
+/// The kinds that run pods and report their progress, in the order in which users look at them.
+/// CronJobs are excluded, because their Jobs run the pods.
 pub fn workloads() -> [GroupKind; 7] {
     [
         GroupKind::of::<Deployment>(),

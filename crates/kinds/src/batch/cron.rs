@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 use jiff::{SignedDuration, civil, tz};
 use model::Timestamp;
 
-/// Words for whole schedules, with their fields.
+/// Predefined schedules, with their fields.
 const DESCRIPTORS: [(&str, &str); 7] = [
     ("@yearly", "0 0 1 1 *"),
     ("@annually", "0 0 1 1 *"),
@@ -25,7 +25,7 @@ const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// Years in which a next time is searched: a schedule for the 30th of February has none.
+/// How many years ahead to search for the next run: a schedule for February 30 has none.
 const YEARS_MAX: i16 = 5;
 const MINUTE: SignedDuration = SignedDuration::from_mins(1);
 
@@ -68,7 +68,7 @@ pub struct Calendar {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Numbers {
     bits: u64,
-    /// Whether the field is a star: then a day must match the other field of days.
+    /// Whether the field is a wildcard, in which case a day must match the other day field.
     star: bool,
 }
 
@@ -78,7 +78,7 @@ impl Numbers {
     }
 }
 
-/// Reads a schedule; an error says what is wrong.
+/// Parses a schedule; the error describes the problem.
 pub(crate) fn read(schedule: &str) -> Result<Schedule, String> {
     if schedule.contains("TZ=") {
         let text = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
@@ -111,7 +111,7 @@ pub(crate) fn read(schedule: &str) -> Result<Schedule, String> {
 }
 
 impl Schedule {
-    /// Reads a schedule; an error says what is wrong.
+    /// Parses a schedule; the error describes the problem.
     pub fn parse(schedule: &str) -> Result<Self, String> {
         read(schedule)
     }
@@ -156,7 +156,7 @@ impl Calendar {
         }
     }
 
-    /// When both fields of days name days, a day may match either of them.
+    /// When both day fields are restricted, a day may match either of them.
     fn has_day(&self, date: civil::Date) -> bool {
         let of_month = self.days.has(date.day());
         let of_week = self.weekdays.has(date.weekday().to_sunday_zero_offset());
@@ -478,8 +478,8 @@ mod tests {
         );
     }
 
-    /// Must not happen: a run at a local time that does not exist, or a skipped day whose midnight
-    /// does not exist.
+    /// Guards against a run at a local time that does not exist, and against skipping a day whose
+    /// midnight does not exist.
     #[test]
     fn daylight_saving_changes_skip_or_repeat_a_run() {
         let berlin = Some("Europe/Berlin");

@@ -9,7 +9,7 @@ use crate::{
     meta::{field::Check, names},
 };
 
-/// Most characters of a CronJob's name: the names of its Jobs have eleven more, and must fit into a
+/// Maximum length of a CronJob's name: its Jobs' names are 11 characters longer and must fit in a
 /// label (63).
 const NAME_MAX: usize = 52;
 const POLICIES: [&str; 3] = ["Allow", "Forbid", "Replace"];

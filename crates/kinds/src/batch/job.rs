@@ -25,9 +25,9 @@ pub(crate) const OLD_JOB_NAME: &str = "job-name";
 const GENERATED: [&str; 4] = [CONTROLLER_UID, JOB_NAME, OLD_CONTROLLER_UID, OLD_JOB_NAME];
 /// The default number of pods that may fail.
 const BACKOFF_LIMIT: i32 = 6;
-/// Most characters of the name of an external controller.
+/// Maximum length of the name of an external controller.
 const MANAGER_MAX: usize = 63;
-/// Most indexed pods at a time, and most indexes that may fail.
+/// Maximum parallelism of an indexed Job, and maximum number of failed indexes.
 const INDEXES_MAX: i32 = 100_000;
 /// The same limit for a Job with more than [`INDEXES_MAX`] pods and retries for each index.
 const OF_MANY_MAX: i32 = 10_000;
@@ -61,7 +61,7 @@ impl Kind for Job {
         validate_spec("spec", &spec, check);
         if spec.scheduling.is_some() {
             // In Kubernetes this field needs a feature gate that is off by default.
-            check.forbidden("spec.scheduling", "groups of pods are not scheduled together yet");
+            check.forbidden("spec.scheduling", "gang scheduling is not supported yet");
         }
         validate_name(self.metadata.name.as_deref().unwrap_or_default(), &spec, check);
         let labels = spec.template.metadata.as_ref().and_then(|m| m.labels.as_ref());
@@ -87,7 +87,7 @@ impl Kind for Job {
         self.status = Some(JobStatus::default());
     }
 
-    /// The file in Git lacks the labels that the Job got when it was created.
+    /// The file in Git does not have the labels that were added when the Job was created.
     fn prepare_adopt(&mut self, live: &Self) {
         let (Some(spec), Some(before)) = (&mut self.spec, &live.spec) else { return };
         if spec.manual_selector == Some(true) || spec.selector.is_some() {
@@ -226,7 +226,7 @@ fn validate_mode(at: &str, spec: &JobSpec, check: &mut Check) {
     }
 }
 
-/// Validates the number of indexed pods, at a time and failed.
+/// Validates the parallelism and the number of failed indexes of an indexed Job.
 fn validate_indexes(at: &str, spec: &JobSpec, completions: i32, check: &mut Check) {
     let many = completions > INDEXES_MAX && spec.backoff_limit_per_index.is_some();
     let most = if many { OF_MANY_MAX } else { INDEXES_MAX };
@@ -253,8 +253,7 @@ fn validate_indexes(at: &str, spec: &JobSpec, completions: i32, check: &mut Chec
     }
 }
 
-/// The number of completions may change only for indexed pods, together with the number of pods at
-/// a time.
+/// `completions` may change only for indexed Jobs, and only together with `parallelism`.
 fn validate_completions(before: &JobSpec, after: &JobSpec, check: &mut Check) {
     let indexed = after.completion_mode.as_deref() == Some("Indexed");
     let together = after.completions == after.parallelism && after.completions.is_some();
@@ -263,7 +262,7 @@ fn validate_completions(before: &JobSpec, after: &JobSpec, check: &mut Check) {
     }
 }
 
-/// Copies the fields with which the scheduling of a suspended Job's pods may still change.
+/// Copies the scheduling fields that may still change while a Job is suspended.
 fn steer(template: &mut PodTemplateSpec, new: &PodTemplateSpec) {
     let (meta, new_meta) = (template.metadata.get_or_insert_default(), new.metadata.as_ref());
     meta.labels = new_meta.and_then(|m| m.labels.clone());

@@ -17,9 +17,9 @@ use crate::{
 };
 
 const ACTIONS: [&str; 4] = ["Count", "FailIndex", "FailJob", "Ignore"];
-/// Most rules of a policy, and most conditions of a rule.
+/// Maximum number of rules per policy, and of conditions per rule.
 const RULES_MAX: usize = 20;
-/// Most exit codes of a rule.
+/// Maximum number of exit codes per rule.
 const CODES_MAX: usize = 255;
 
 /// Validates the failure policy of a Job.

@@ -1,4 +1,4 @@
-//! Requests for certificates, and bundles of trusted certificates.
+//! Certificate requests and trust bundles.
 
 use std::collections::BTreeSet;
 
@@ -42,11 +42,11 @@ const USAGES: [&str; 23] = [
 ];
 /// The signer of old requests, which have no field for a signer.
 const LEGACY_SIGNER: &str = "kubernetes.io/legacy-unknown";
-/// Shortest lifetime in seconds that a request may ask for.
+/// Minimum lifetime that a request may specify, in seconds.
 const SECONDS_MIN: i32 = 600;
-/// Shortest lifetime in seconds that a pod may ask for: an hour.
+/// Minimum lifetime that a pod may request, in seconds: one hour.
 const POD_SECONDS_MIN: i32 = 3600;
-/// Longest lifetime in seconds that a pod may ask for: 91 days.
+/// Maximum lifetime that a pod may request, in seconds: 91 days.
 const POD_SECONDS_MAX: i32 = 91 * 86_400;
 
 impl Kind for CertificateSigningRequest {

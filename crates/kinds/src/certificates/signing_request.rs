@@ -12,7 +12,7 @@ use x509_parser::{
 const BEGIN: &str = "-----BEGIN CERTIFICATE REQUEST-----";
 const END: &str = "-----END CERTIFICATE REQUEST-----";
 
-/// The future holder of a certificate, as the request names it.
+/// The subject of a requested certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holder {
     /// CN: the name of the user.
@@ -28,14 +28,14 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// Reads the PEM of a request; an error names the mistake. The signature is only checked when
+    /// Parses a PEM request; the error describes the problem. The signature is only verified when
     /// the certificate is signed.
     pub fn read(pem: &[u8]) -> Result<Self, String> {
         let der = der(pem).ok_or("PEM block type must be CERTIFICATE REQUEST")?;
         let request = match X509CertificationRequest::from_der(&der) {
             Ok(([], request)) => request,
-            Ok(_) => return Err("bytes follow the request".to_owned()),
-            Err(error) => return Err(format!("it is not a PKCS #10 request: {error}")),
+            Ok(_) => return Err("trailing data after the certificate request".to_owned()),
+            Err(error) => return Err(format!("not a valid PKCS #10 request: {error}")),
         };
         let subject = &request.certification_request_info.subject;
         let text = |value: &x509_parser::x509::AttributeTypeAndValue<'_>| {
@@ -114,7 +114,7 @@ mod tests {
     fn malformed_csr_is_rejected_with_a_reason() {
         for (text, why) in [
             ("nothing".to_owned(), "PEM block type must be CERTIFICATE REQUEST"),
-            (pem("MAAwAA=="), "it is not a PKCS #10 request"),
+            (pem("MAAwAA=="), "not a valid PKCS #10 request"),
             (pem("!"), "PEM block type must be CERTIFICATE REQUEST"),
         ] {
             let error = Holder::read(text.as_bytes()).unwrap_err();

@@ -15,7 +15,7 @@ use crate::{
     registry::{inert, info::Decoded},
 };
 
-/// Most wrong types that are reported for one object: each costs one further decoding.
+/// Maximum number of type errors reported per object: each costs another decoding pass.
 const WRONG_TYPES_MAX: usize = 16;
 
 /// Decodes a value, adds the defaults and validates the object.
@@ -34,8 +34,8 @@ fn decoded(info: &KindInfo, value: &Value, mut check: Check) -> Result<Decoded, 
     Ok((object(value)?, check.warnings))
 }
 
-/// As [`admit`], for an object that is not stored yet; `check` receives the warnings. Errors that
-/// `check` already holds are reported together with the new ones.
+/// As [`admit`], for an object that is not stored yet; `check` receives the warnings. Errors
+/// already in `check` are reported together with the new ones.
 pub(crate) fn admitted<T: Kind>(
     info: &KindInfo,
     value: Value,
@@ -106,7 +106,7 @@ fn typed<T: DeserializeOwned>(
     strictness: Strictness,
     check: &mut Check,
 ) -> Option<T> {
-    // All texts of one map are joined at once, so each map costs at most one further round.
+    // All strings of one map are joined together, so each map costs at most one extra pass.
     for _ in 0..2 * WRONG_TYPES_MAX {
         let mut unknown = Vec::new();
         match read_noting(&value, &mut |at| unknown.push(at.to_string())) {
@@ -162,11 +162,11 @@ fn wrong_type(value: &Value, error: &ReadError) -> FieldError {
             format!("expected {expected}, found {}{remedy}", kind_of(found))
         }
         _ if is_base64_error(message) => match field.split('.').next() {
-            Some("data") => "this is not base64; `stringData` takes text".to_owned(),
-            Some("binaryData") => "this is not base64; `data` takes text".to_owned(),
-            _ => "this is not base64".to_owned(),
+            Some("data") => "invalid base64; use `stringData` for plain text".to_owned(),
+            Some("binaryData") => "invalid base64; use `data` for plain text".to_owned(),
+            _ => "invalid base64".to_owned(),
         },
-        _ => reworded(message).unwrap_or_else(|| format!("cannot be read: {message}")),
+        _ => reworded(message).unwrap_or_else(|| format!("cannot be decoded: {message}")),
     };
     FieldError { field, reason: Reason::TypeInvalid, detail }
 }
@@ -203,9 +203,9 @@ fn kind_of(value: &Value) -> &'static str {
     }
 }
 
-/// Removes line breaks from base64 texts: `base64 FILE` writes them, and Kubernetes accepts them.
-/// Changes the text that an error points at and its neighbours. Returns false when there are no
-/// line breaks.
+/// Removes line breaks from base64 strings: `base64 FILE` writes them, and Kubernetes accepts them.
+/// Changes the string that an error points at and its siblings. Returns false if there are no line
+/// breaks.
 fn join_base64(value: &mut Value, error: &ReadError) -> bool {
     if !is_base64_error(&error.message) {
         return false;
@@ -264,8 +264,8 @@ const QUANTITY_MAPS: [&str; 6] =
     ["limits", "requests", "capacity", "allocatable", "overhead", "hard"];
 const QUANTITY_FIELDS: [&str; 2] = ["sizeLimit", "divisor"];
 
-/// Parts of objects that never hold quantities: maps with keys that users choose, and the drivers
-/// of a CSINode, whose `allocatable` is a number of volumes.
+/// Parts of objects that never contain quantities: maps with user-chosen keys, and the drivers of a
+/// CSINode, whose `allocatable` is a number of volumes.
 const NO_QUANTITIES: [&str; 9] = [
     "drivers",
     "metadata",

@@ -6,17 +6,17 @@ use std::fmt;
 use json_patch::{AddOperation, PatchOperation};
 use serde_json::Value;
 
-/// Deepest nesting that an operation may create; parsed bodies and files have the same limit.
+/// Maximum nesting depth that an operation may create; parsed bodies and files have the same limit.
 const DEPTH_MAX: usize = 64;
 
-/// Most bytes that `copy` operations may add, as in Kubernetes: without the limit, a few operations
-/// could double a value many times.
+/// Maximum number of bytes that `copy` operations may add, as in Kubernetes: without the limit, a
+/// few operations could double a value many times.
 const COPIED_BYTES_MAX: usize = 3 << 20;
 
-/// Most values that one patch may visit or shift in lists; this takes about 0.1 s.
+/// Maximum number of values that one patch may visit or shift in lists; this takes about 0.1 s.
 const VISITS_MAX: usize = 20_000_000;
 
-/// The reason why an operation is refused.
+/// The reason why an operation is rejected.
 #[derive(Debug)]
 pub enum OperationError {
     /// The result would be nested too deep.
@@ -25,16 +25,16 @@ pub enum OperationError {
     TooLarge,
     /// The patch takes too much work.
     TooCostly,
-    /// The operation does not fit the value.
+    /// The operation cannot be applied to the value.
     Unfit(json_patch::PatchError),
 }
 
 impl fmt::Display for OperationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooDeep => write!(f, "it is deeper than {DEPTH_MAX}"),
-            Self::TooLarge => write!(f, "copies more than {COPIED_BYTES_MAX} bytes"),
-            Self::TooCostly => write!(f, "moves more than {VISITS_MAX} values"),
+            Self::TooDeep => write!(f, "result exceeds the maximum nesting depth of {DEPTH_MAX}"),
+            Self::TooLarge => write!(f, "patch copies more than {COPIED_BYTES_MAX} bytes"),
+            Self::TooCostly => write!(f, "patch moves more than {VISITS_MAX} values"),
             Self::Unfit(error) => error.fmt(f),
         }
     }
@@ -101,7 +101,7 @@ impl Patcher {
     }
 }
 
-/// The number of items behind the item of a list at `path`; zero for other paths.
+/// The number of items after the list item at `path`; zero for other paths.
 fn shifted(value: &Value, path: &str) -> usize {
     let behind = |parent: &str, index: &str| {
         value.pointer(parent)?.as_array()?.len().checked_sub(index.parse().ok()?)
@@ -147,7 +147,7 @@ mod tests {
         assert!(holds(&value, "/metadata/labels", Value::Null));
         assert!(!holds(&value, "/metadata/finalizers", json!([])));
         assert!(!holds(&value, "/metadata/name", Value::Null));
-        // The rule does not apply below an absent value, or behind the end of a list.
+        // The rule does not apply below a missing value or past the end of a list.
         assert!(!holds(&value, "/status/phase", Value::Null));
         assert!(!holds(&value, "/list/1", Value::Null));
     }

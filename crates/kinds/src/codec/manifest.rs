@@ -1,10 +1,10 @@
-//! The fields of an object that belong to its manifest, and those that programs keep in the live
-//! object.
+//! Separates the fields of an object that belong to its manifest from those that clients and
+//! controllers maintain in the live object.
 //!
-//! The manifest has `name`, `namespace`, `labels` and `annotations` of the metadata, and all fields
-//! other than metadata and status. Finalizers, owners, managedFields, annotations that programs
-//! write and all other metadata belong to the live object: commits neither hold nor remove them
-//! (docs/guides/kubectl-writes.md).
+//! The manifest has the metadata fields `name`, `namespace`, `labels` and `annotations`, and all
+//! fields other than metadata and status. Finalizers, owners, managedFields, system-managed
+//! annotations and all other metadata belong to the live object: commits neither contain nor remove
+//! them (docs/guides/kubectl-writes.md).
 
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolume, Secret};
 use model::Object;
@@ -21,11 +21,10 @@ const MANIFEST_FIELDS: [&str; 4] = ["name", "namespace", "labels", "annotations"
 /// The annotation in which `kubectl apply` keeps the manifest that it applied last.
 pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// The annotation with which programs elect a leader in a ConfigMap or in Endpoints; it changes
-/// about every second.
+/// The leader election annotation of a ConfigMap or Endpoints; it changes about every second.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 
-/// Annotations that programs write; an entry also covers all annotations that begin with it.
+/// Annotations that clients and controllers write; each entry also matches as a prefix.
 const NOTES: [&str; 7] = [
     LAST_APPLIED,
     BIND_COMPLETED,
@@ -67,17 +66,17 @@ pub(crate) fn is_clusters(field: &str) -> bool {
     KEPT.contains(&field)
 }
 
-/// Whether a program writes an annotation.
+/// Whether an annotation is written by a client or controller.
 pub(crate) fn is_note(annotation: &str) -> bool {
     is_origin(annotation) || NOTES.iter().any(|note| annotation.starts_with(note))
 }
 
-/// Whether an annotation holds the origin of an object in Git.
+/// Whether an annotation records the origin of an object in Git.
 pub(crate) fn is_origin(annotation: &str) -> bool {
     ORIGIN.contains(&annotation)
 }
 
-/// The manifest of an object: without its status and without the fields that programs keep in it.
+/// The manifest of an object: without its status and system-managed fields.
 pub fn as_manifest(mut value: Value) -> Value {
     claim_binding::drop_claim_uid(&mut value);
     if let Some(object) = value.as_object_mut() {
@@ -98,10 +97,11 @@ pub fn as_manifest(mut value: Value) -> Value {
     value
 }
 
-/// The live object with a write's changes to the fields that programs keep in it. `before` is the
-/// object that the writer saw (absent for a new object), `after` the object that the writer sent.
+/// The live object with a write's changes to the system-managed fields. `before` is the object that
+/// the writer saw (absent for a new object), `after` the object that the writer sent.
 ///
-/// Lists are changed item by item, so that a finalizer which another program added meanwhile stays.
+/// Lists are changed item by item, so that a finalizer that another client added in the meantime is
+/// kept.
 pub fn with_notes(live: &Object, before: Option<&Object>, after: &Object) -> Value {
     let (mut value, after) = (live.value(), after.value());
     let before = before.map(Object::value).unwrap_or_default();
@@ -158,8 +158,8 @@ fn put(map: &mut Value, field: &str, value: Option<Value>) {
     };
 }
 
-/// Whether an object only serves a program and belongs in no manifest: a release that Helm stored,
-/// a hook of a release, or the lock of a leader election.
+/// Whether an object is internal state of a tool or controller and belongs in no manifest: a Helm
+/// release record, a release hook, or a leader election lock.
 pub fn serves_program(object: &Object) -> bool {
     if [LEADER, HELM_HOOK].into_iter().any(|note| object.annotation(note).is_some()) {
         return true;
@@ -191,7 +191,7 @@ mod tests {
         Object::from_value(&value).unwrap()
     }
 
-    /// Must not happen: a commit holds fields that programs keep in the live object.
+    /// A commit must not contain the system-managed fields of the live object.
     #[test]
     fn manifest_omits_system_managed_metadata() {
         let map = object(json!({
@@ -209,8 +209,7 @@ mod tests {
         assert_eq!(as_manifest(map.value()), expected);
     }
 
-    /// Must not happen: the annotation of one program is lost because another program writes its
-    /// own.
+    /// One client's annotation must not be lost when another client writes its own.
     #[test]
     fn live_only_metadata_changes_are_merged_into_the_latest_object() {
         let before = object(json!({ "finalizers": ["old", "mine"], "uid": "u" }));

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use super::{schema::define, types};
 use crate::{
     KindInfo,
-    registry::{info::Nature, unstored::ANSWERED},
+    registry::{info::Nature, unstored::SERVED_ONLY},
 };
 
 /// The prefix of the names of mainstay's own definitions.
@@ -33,7 +33,7 @@ pub struct Definitions {
 }
 
 impl Definitions {
-    /// The definitions of these kinds, of their lists, and of the other requests and answers.
+    /// The definitions of these kinds, of their lists, and of the other requests and responses.
     pub fn of<'a>(kinds: impl IntoIterator<Item = &'a KindInfo>) -> Self {
         let mut generator = SchemaSettings::draft2020_12().into_generator();
         let mut named = Vec::new();
@@ -51,7 +51,7 @@ impl Definitions {
                 named.push((other.api_version.clone(), info.kind.clone(), name, list.clone()));
             }
         }
-        for of in ANSWERED {
+        for of in SERVED_ONLY {
             let name = (of.define)(&mut generator);
             named.push((of.api_version().into(), of.kind.into(), name, of.list_kind()));
         }
@@ -138,7 +138,7 @@ fn short(name: &str) -> &str {
     name.rmatch_indices('.').nth(2).map_or(name, |(at, _)| &name[at + 1..])
 }
 
-/// Requests and answers that are not kinds.
+/// Requests and responses that are not kinds.
 type Define = fn(&mut SchemaGenerator) -> String;
 const BESIDE: [(&str, &str, Define); 11] = [
     ("authentication.k8s.io/v1", "TokenRequest", define::<TokenRequest>),
@@ -154,8 +154,8 @@ const BESIDE: [(&str, &str, Define); 11] = [
     ("v1", "WatchEvent", define::<WatchEvent<k8s_openapi::api::core::v1::Pod>>),
 ];
 
-/// Whether a definition stands for any JSON value, or for one of several types. Kubernetes leaves
-/// out the type of these definitions, because clients would refuse values of any other type.
+/// Whether a definition stands for any JSON value, or for one of several types. Kubernetes omits
+/// the type of these definitions, because clients would reject values of any other type.
 fn is_any_json(name: &str) -> bool {
     const ANY: [&str; 4] = [
         ".JSON",
@@ -229,15 +229,15 @@ fn list_of(kind: &str, name: &str) -> Value {
         "type": "object",
         "required": ["items"],
         "properties": {
-            "apiVersion": text("Group and version of the list's kind."),
+            "apiVersion": text("API group and version of the list."),
             "kind": text("Kind of the list."),
             "items": {
-                "description": "The objects.",
+                "description": "List of objects.",
                 "type": "array",
                 "items": { "$ref": format!("#/definitions/{name}") },
             },
             "metadata": {
-                "description": "The revision of the list, and how to get its rest.",
+                "description": "List metadata: the resource version and the continue token.",
                 "$ref": format!("#/definitions/{META}.ListMeta"),
             },
         },
@@ -320,7 +320,7 @@ fn one_type(map: &mut Map<String, Value>) {
     }
 }
 
-/// Turns alternatives that are texts with descriptions into one text with several allowed values.
+/// Converts documented string alternatives into a single string enum.
 fn one_of_texts(map: &mut Map<String, Value>) {
     let texts = |options: &Vec<Value>| -> Option<Vec<Value>> {
         options.iter().map(|option| option.get("const").cloned()).collect()

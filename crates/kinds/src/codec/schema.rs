@@ -11,7 +11,7 @@ pub(crate) fn schema_of<T: Resource + JsonSchema>() -> Value {
     closed(schema.to_value(), T::API_VERSION, T::KIND)
 }
 
-/// The schema that refuses other fields, versions and kinds.
+/// The schema that rejects other fields, versions and kinds.
 fn closed(mut value: Value, api_version: &str, kind: &str) -> Value {
     close(&mut value);
     if let Some(properties) = value.get_mut("properties").and_then(Value::as_object_mut) {
@@ -21,7 +21,7 @@ fn closed(mut value: Value, api_version: &str, kind: &str) -> Value {
     value
 }
 
-/// Refuses fields that the schema does not list.
+/// Rejects fields that the schema does not list.
 fn close(value: &mut Value) {
     match value {
         Value::Object(map) => {

@@ -37,7 +37,7 @@ const ZERO_IS_ABSENT: [&str; 12] = [
     "generation",
     "count",
 ];
-/// Maps of texts, which keep their empty values and are left out when they have no entries.
+/// String maps, which keep their empty values and are omitted when they have no entries.
 const TEXT_MAPS: [&str; 20] = [
     "labels",
     "annotations",
@@ -60,7 +60,7 @@ const TEXT_MAPS: [&str; 20] = [
     "attachmentMetadata",
     "unverifiedUserAnnotations",
 ];
-/// Fields that are pointers in Kubernetes, and therefore keep an empty text.
+/// Fields that are pointers in Kubernetes, and therefore keep an empty string.
 const EMPTY_TEXT_STAYS: [&str; 5] =
     ["storageClassName", "service", "serviceName", "reportingComponent", "reportingInstance"];
 /// Structs that Kubernetes writes with all their fields.
@@ -174,8 +174,8 @@ mod tests {
 
     use super::*;
 
-    /// Must not happen: a value counts as tidy (and so as admitted) although admission would still
-    /// remove a part of it.
+    /// A value must not be considered tidy (and thus admitted) if admission would still remove part
+    /// of it.
     #[test]
     fn is_tidy_is_true_exactly_when_tidy_removes_nothing() {
         let check = |value: Value, expected: bool| {

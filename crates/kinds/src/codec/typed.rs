@@ -80,8 +80,8 @@ pub(crate) fn replace_as<T: Kind>(
     Ok((differs.then_some(updated), check.warnings))
 }
 
-/// The fields in the value from a client that its owner must not set and that differ from the
-/// stored ones. They are ignored, but must be readable.
+/// The fields in a client's value that the owner may not set and that differ from the stored ones.
+/// They are ignored, but must be decodable.
 fn unheard(info: &KindInfo, live: &Value, sent: &Value) -> Option<Value> {
     let other = |at: &Value, of: &Value, field: &str| {
         let value = at.get(field).filter(|value| Some(*value) != of.get(field))?;
@@ -124,7 +124,8 @@ fn put_together<T: Kind>(
         check = changes(live_typed, &new);
         if !check.errors.is_empty() {
             // An older release stored the object without the defaults that are new in this one.
-            // They are no change by the author: a Job would run again, and a pod would be refused.
+            // They must not be treated as a change by the author: a Job would run again, and a pod
+            // would be rejected.
             let mut with_defaults: T = typed(&live)?;
             with_defaults.default_fields();
             check = changes(&with_defaults, &new);
@@ -170,9 +171,9 @@ fn changes<T: Kind>(live: &T, new: &T) -> Check {
     check
 }
 
-/// Whether `metadata.generation` counts a change: a change of the spec or, for kinds without a
-/// spec, of any field outside the metadata. An EndpointSlice counts every change, a Deployment also
-/// counts changes of users' annotations, and a PriorityClass counts none.
+/// Whether a change increments `metadata.generation`: a change to the spec or, for kinds without a
+/// spec, to any field outside the metadata. For an EndpointSlice every change does, for a
+/// Deployment changes to user annotations also do, and for a PriorityClass none does.
 fn counts(info: &KindInfo, new: &Value, old: &Value) -> bool {
     let content = |value: &Value| match value.get("spec") {
         Some(spec) => spec.clone(),
@@ -228,8 +229,8 @@ pub(crate) fn merge(info: &KindInfo, live: &Value, new: &mut Value, update_kind:
         set(new, "status", live.get("status").cloned());
     }
     let Some(meta) = new.get_mut("metadata").and_then(Value::as_object_mut) else { return };
-    // The finalizers in a file only count when the object is created; later finalizers belong to
-    // the programs that set them.
+    // The finalizers in a file apply only when the object is created; later finalizers belong to
+    // the controllers that set them.
     let stays = |field: &str| match update_kind {
         UpdateKind::Adopt => !manifest::is_in_manifest(field),
         _ => is_clusters(field),

@@ -22,7 +22,7 @@ use crate::{
 pub struct Admitted {
     /// The object, valid and with its defaults.
     pub object: Object,
-    /// Warnings for the author: fields that are ignored, deprecated or not acted on yet.
+    /// Warnings for the author: fields that are ignored, deprecated or not implemented yet.
     pub warnings: Vec<FieldError>,
 }
 
@@ -41,7 +41,7 @@ impl Kinds {
     }
 
     /// As [`admit`](Self::admit), for a new version of a stored object, which may have fields that
-    /// a new object must not have (a pod's containers for debugging).
+    /// a new object must not have (a pod's ephemeral containers).
     pub fn admit_change(
         &self,
         value: Value,
@@ -97,8 +97,8 @@ impl Kinds {
     }
 
     /// Applies the rules of a custom kind to an object that replaces `live`, or to a new object, in
-    /// addition to [`admit`](Self::admit). Called when an object is admitted, never by State: an
-    /// entry of the log must be applied without the cost of the rules.
+    /// addition to [`admit`](Self::admit). Called at admission, never by State: applying a Raft log
+    /// entry must not incur the cost of the rules.
     pub fn validate_rules(
         &self,
         live: Option<&Object>,
@@ -162,17 +162,17 @@ impl Kinds {
         }
     }
 
-    /// An update of the main path by the object's owner: keeps the live status, uid, times,
-    /// allocated addresses and the annotations of controllers, counts the generation, and refuses
-    /// changes that are not allowed.
+    /// An update of the main resource by the object's owner: keeps the live status, uid,
+    /// timestamps, allocated addresses and controller annotations, updates the generation, and
+    /// rejects changes that are not allowed.
     ///
-    /// Returns the live object, equal in every byte, when no field changed.
+    /// Returns the live object, byte for byte, if no field changed.
     pub fn update(&self, live: &Object, new: &Object) -> Result<Object, Vec<FieldError>> {
         self.change(live, new, UpdateKind::Update)
     }
 
     /// An update from Git: as [`update`](Self::update), but also keeps the fields that Git never
-    /// holds: those that programs keep in an object, and the node of a pod.
+    /// contains: system-managed fields, and the node of a pod.
     pub fn adopt(&self, live: &Object, new: &Object) -> Result<Object, Vec<FieldError>> {
         self.change(live, new, UpdateKind::Adopt)
     }
@@ -296,7 +296,7 @@ fn as_stored(
 }
 
 fn another(live: &Object, new: &Object) -> Vec<FieldError> {
-    let detail = format!("{} is not {}", new.key(), live.key());
+    let detail = format!("{} does not match the existing object {}", new.key(), live.key());
     vec![FieldError { field: "metadata.name".to_owned(), reason: Reason::Invalid, detail }]
 }
 

@@ -1,5 +1,5 @@
-//! The fields that bind a claim and a volume to each other. The cluster assigns them, and they
-//! mean nothing to the next cluster, so they stay out of Git.
+//! The fields that bind a PVC and a PersistentVolume to each other. The cluster assigns them, and
+//! they are meaningless in another cluster, so they are not written to Git.
 
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use model::Object;
@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use crate::as_manifest;
 
-/// The annotation of a claim that has had its volume: a new volume would have other data.
+/// The annotation of a PVC that has been bound: a new volume would have different data.
 pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
-/// The annotation of a claim or volume whose counterpart the cluster chose, not a user.
+/// The annotation of a PVC or volume whose counterpart was chosen by the cluster, not by a user.
 pub const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
 /// Reduces the `claimRef` of a volume to a reservation for a name; returns whether it had a uid.
@@ -21,7 +21,7 @@ pub fn drop_claim_uid(value: &mut Value) -> bool {
     reference.remove("uid").is_some()
 }
 
-/// Removes from the manifest of a live claim or volume the counterpart that the cluster chose.
+/// Removes the binding that the cluster chose from the manifest of a live PVC or volume.
 pub fn drop_binding(manifest: &mut Value, live: &Object) {
     let is_chosen = live.annotation(BOUND_BY_CONTROLLER).is_some();
     let is_provisioned = || manifest["spec"]["volumeName"] == format!("pvc-{}", live.uid());
@@ -32,7 +32,7 @@ pub fn drop_binding(manifest: &mut Value, live: &Object) {
     }
 }
 
-/// Whether a write changes nothing but the claim that the cluster chose for a volume.
+/// Whether a write changes only the PVC that the cluster chose for a volume.
 pub fn changes_only_binding(live: &Object, wanted: &Object) -> bool {
     let unbound = |object: &Object| {
         let mut manifest = as_manifest(object.value());
@@ -42,8 +42,8 @@ pub fn changes_only_binding(live: &Object, wanted: &Object) -> bool {
     live.key().is::<PersistentVolume>() && unbound(live) == unbound(wanted)
 }
 
-/// Repeats on a live volume a write's removal of `claimRef`. A commit cannot do that: a file
-/// without the field leaves the binding as it is.
+/// Applies a write's removal of `claimRef` to the live volume. A commit cannot do that: a file
+/// without the field leaves the binding unchanged.
 pub(crate) fn follow_release(live: &mut Value, before: &Value, after: &Value) {
     let has_claim = |value: &Value| value["spec"]["claimRef"].is_object();
     if has_claim(before) && !has_claim(after) {

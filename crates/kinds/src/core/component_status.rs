@@ -1,4 +1,4 @@
-//! ComponentStatuses: the health of the parts of a server, which is checked at each request.
+//! ComponentStatuses: the health of a server's components, checked on each request.
 
 use k8s_openapi::api::core::v1::ComponentStatus;
 

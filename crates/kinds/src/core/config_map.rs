@@ -7,7 +7,7 @@ use crate::{
     meta::{field::Check, names},
 };
 
-/// Most bytes in the data of a ConfigMap or a Secret: 1 MiB, as in Kubernetes.
+/// Maximum data size of a ConfigMap or Secret, in bytes: 1 MiB, as in Kubernetes.
 pub(crate) const DATA_BYTES_MAX: usize = 1 << 20;
 
 impl Kind for ConfigMap {
@@ -45,7 +45,7 @@ pub(crate) fn size(bytes: usize, check: &mut Check) {
     }
 }
 
-/// Refuses the change of a field of an immutable object.
+/// Rejects a change to a field of an immutable object.
 pub(crate) fn stays(same: bool, field: &str, check: &mut Check) {
     if !same {
         check.forbidden(field, "field is immutable when `immutable` is set");

@@ -1,4 +1,4 @@
-//! The Service through which pods reach the name servers of the nodes.
+//! The Service through which pods reach the DNS servers on the nodes.
 
 use k8s_openapi::api::core::v1::Service;
 
@@ -8,10 +8,10 @@ pub const DNS_SERVICE: (&str, &str) = ("kube-system", "kube-dns");
 /// The label, and its value, of the Service while the cluster maintains it.
 pub const DNS_SERVICE_LABEL: (&str, &str) = ("app.kubernetes.io/managed-by", "mainstay-dns");
 
-/// The port on which the name server of a node listens.
+/// The port on which a node's DNS server listens.
 pub const DNS_LISTEN_PORT: u16 = 9353;
 
-/// Whether a Service is the one that the cluster made, and that no user has replaced.
+/// Whether a Service is the one that the cluster created and no user has replaced.
 pub fn is_built_in_dns(service: &Service) -> bool {
     let meta = &service.metadata;
     let (namespace, name) = (meta.namespace.as_deref(), meta.name.as_deref());

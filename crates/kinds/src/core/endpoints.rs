@@ -63,8 +63,8 @@ fn validate_address(at: &str, address: &EndpointAddress, check: &mut Check) {
     }
 }
 
-/// The address of a stored endpoint, unless it is an IPv4 address in IPv6 form that validation
-/// refuses (`::ffff:127.0.0.1`). A socket treats that form as the IPv4 address.
+/// The address of a stored endpoint, unless it is an IPv4-mapped IPv6 address that validation
+/// rejects (`::ffff:127.0.0.1`). Sockets treat that form as the IPv4 address.
 pub fn endpoint_address(text: &str) -> Option<IpAddr> {
     text.parse().ok().filter(|ip: &IpAddr| ip.to_canonical() == *ip || unusable(*ip).is_none())
 }

@@ -1,7 +1,7 @@
-//! Services of type ExternalName as backends of Ingresses and routes.
+//! ExternalName Services as backends of Ingresses and routes.
 //!
-//! The proxy connects from an address that every NetworkPolicy admits. A name that leads to a
-//! Service of another namespace therefore needs that namespace's consent.
+//! The proxy connects from an address that every NetworkPolicy allows. A name that resolves to a
+//! Service in another namespace therefore requires that namespace's permission.
 
 use k8s_openapi::api::core::v1::Service;
 
@@ -14,8 +14,8 @@ pub fn external_name(service: &Service) -> Option<&str> {
     Some(spec.external_name.as_deref()?.trim_end_matches('.'))
 }
 
-/// The namespace and name of the Service that a host name stands for. `name.namespace` counts only
-/// if that Service exists, because it is also the form of a domain.
+/// The namespace and name of the Service that a hostname refers to. `name.namespace` matches only
+/// if that Service exists, because it could also be a domain.
 pub fn service_of_host(host: &str, exists: impl Fn(&str, &str) -> bool) -> Option<(&str, &str)> {
     let mut labels = host.split('.');
     let (name, namespace) = (labels.next()?, labels.next()?);

@@ -1,4 +1,4 @@
-//! LimitRanges: limits for the containers, pods and claims of a namespace.
+//! LimitRanges: limits for the containers, pods and PVCs of a namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +54,7 @@ fn lists_mut(item: &mut LimitRangeItem) -> [&mut Option<Amounts>; 5] {
     [default, default_request, max, max_limit_request_ratio, min]
 }
 
-/// Adds to `list` the amounts of `from` that it lacks.
+/// Adds the amounts of `from` that are missing in `list`.
 fn complete(list: &mut Option<Amounts>, from: Option<&Amounts>) {
     for (name, amount) in from.into_iter().flatten() {
         list.get_or_insert_default().entry(name.clone()).or_insert_with(|| amount.clone());
@@ -130,7 +130,7 @@ impl<'a> Lists<'a> {
     }
 }
 
-/// One comparison of two lists of limits: the field that is refused, the list whose amount is
+/// One comparison of two lists of limits: the field that is rejected, the list whose amount is
 /// shown, the lower list, the higher list and Kubernetes' name for the higher one.
 const ORDER: [(&str, &str, &str, &str, &str); 6] = [
     ("min", "min", "min", "max", "max value"),
@@ -173,7 +173,7 @@ fn validate_ratio(at: &str, lists: &Lists<'_>, resource: &str, check: &mut Check
     };
     let number = |text: &Text| i128::from(Quantity::of(text).as_milli());
     if number(ratio) * number(min) > number(max) * 1000 {
-        let text = format!("ratio {} is greater than that of max and min", ratio.0);
+        let text = format!("ratio {} is greater than max/min", ratio.0);
         check.invalid(format!("{at}.maxLimitRequestRatio[{resource}]"), &ratio.0, text);
     }
 }

@@ -1,7 +1,8 @@
-//! The settings of a Service of type LoadBalancer that have a field and annotations.
+//! LoadBalancer Service settings that can be given as a field or as annotations.
 //!
-//! Manifests for MetalLB, Cilium, kube-vip and cloud providers give addresses and source ranges as
-//! annotations. Those act like the fields; the other annotations of such programs get a warning.
+//! Manifests for MetalLB, Cilium, kube-vip and cloud providers specify addresses and source ranges
+//! as annotations. These have the same effect as the fields; their other annotations produce a
+//! warning.
 
 use std::net::IpAddr;
 
@@ -9,7 +10,7 @@ use k8s_openapi::api::core::v1::Service;
 
 use crate::meta::{field::Check, names};
 
-/// The annotations that mean `loadBalancerIP`, each a list with commas.
+/// The annotations equivalent to `loadBalancerIP`, each a comma-separated list.
 const ADDRESSES: [&str; 5] = [
     "metallb.io/loadBalancerIPs",
     "metallb.universe.tf/loadBalancerIPs",
@@ -17,11 +18,11 @@ const ADDRESSES: [&str; 5] = [
     "io.cilium/lb-ipam-ips",
     "kube-vip.io/loadbalancerIPs",
 ];
-/// The annotation that means `loadBalancerSourceRanges`, a list with commas.
+/// The annotation equivalent to `loadBalancerSourceRanges`, a comma-separated list.
 const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
-/// With the value `deny`, Cilium reads the source ranges as the callers to refuse.
+/// With the value `deny`, Cilium treats the source ranges as a deny list.
 const RANGES_POLICY: &str = "service.cilium.io/src-ranges-policy";
-/// The beginnings of the annotations of other load balancers.
+/// The annotation prefixes of other load balancers.
 const PREFIXES: [&str; 12] = [
     "metallb.io/",
     "metallb.universe.tf/",
@@ -36,7 +37,8 @@ const PREFIXES: [&str; 12] = [
     "networking.gke.io/",
     "cloud.google.com/load-balancer",
 ];
-/// Most ports times external addresses and source ranges; each pair is a rule on every node.
+/// Maximum product of ports and external addresses plus source ranges; each pair is a rule on every
+/// node.
 const PAIRS_MAX: usize = 100_000;
 
 fn annotation<'a>(service: &'a Service, name: &str) -> Option<&'a str> {
@@ -44,7 +46,7 @@ fn annotation<'a>(service: &'a Service, name: &str) -> Option<&'a str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-/// The addresses that a Service asks for: `loadBalancerIP`, or else those of an annotation.
+/// The addresses that a Service requests: `loadBalancerIP`, or else those of an annotation.
 pub fn requested_addresses(service: &Service) -> Vec<&str> {
     let field = service.spec.as_ref().and_then(|spec| spec.load_balancer_ip.as_deref());
     if let Some(address) = field.filter(|address| !address.is_empty()) {
@@ -54,8 +56,8 @@ pub fn requested_addresses(service: &Service) -> Vec<&str> {
     list.into_iter().flat_map(|list| list.split(',')).map(str::trim).collect()
 }
 
-/// The ranges of the callers that a LoadBalancer allows; `None` allows all. The field comes before
-/// the annotation, as in Kubernetes. A text that is not a range allows nobody.
+/// The client ranges that a LoadBalancer allows; `None` allows all. The field takes precedence over
+/// the annotation, as in Kubernetes. An invalid range matches no client.
 pub fn source_ranges(service: &Service) -> Option<Vec<&str>> {
     let field = service.spec.as_ref().and_then(|spec| spec.load_balancer_source_ranges.as_ref());
     let ranges = match field.filter(|ranges| !ranges.is_empty()) {
@@ -69,8 +71,8 @@ fn denies_ranges(service: &Service) -> bool {
     annotation(service, RANGES_POLICY).is_some_and(|policy| !policy.eq_ignore_ascii_case("allow"))
 }
 
-/// Whether the rules for the outside addresses of a Service would exhaust the memory of an agent.
-/// Nodes give such a Service none.
+/// Whether the rules for a Service's external addresses would exhaust an agent's memory. Nodes
+/// create no such rules for that Service.
 pub fn needs_too_many_rules(service: &Service) -> bool {
     let Some(spec) = &service.spec else { return false };
     let ranges = source_ranges(service).map_or(0, |ranges| ranges.len());
@@ -78,17 +80,17 @@ pub fn needs_too_many_rules(service: &Service) -> bool {
     spec.ports.as_ref().map_or(0, Vec::len) * (addresses + ranges) > PAIRS_MAX
 }
 
-/// Warns of each setting that has no effect, or another one than its author expects.
+/// Warns about each setting that has no effect, or a different effect than its author expects.
 pub(crate) fn validate(service: &Service, check: &mut Check) {
     if needs_too_many_rules(service) {
         let text = format!(
-            "ports times externalIPs and source ranges are more than {PAIRS_MAX}, so the Service \
-             answers at no outside address: split it"
+            "the number of ports multiplied by the number of externalIPs and source ranges exceeds \
+             {PAIRS_MAX}, so the Service is not exposed on any external address; split the Service"
         );
         check.warn("spec.ports", text);
     }
     let Some(spec) = &service.spec else { return };
-    // The program of that class reads its own annotations.
+    // The controller of that class reads its own annotations.
     if spec.load_balancer_class.is_some() {
         return;
     }
@@ -105,21 +107,22 @@ pub(crate) fn validate(service: &Service, check: &mut Check) {
 fn warning(name: &str, value: &str, is_balanced: bool) -> Option<&'static str> {
     let mut items = value.split(',').map(str::trim).filter(|_| !value.trim().is_empty());
     if name == RANGES_POLICY {
-        let text = "only \"allow\" is supported: a Service with source ranges refuses all callers";
+        let text = "only \"allow\" is supported; if source ranges are set, all clients are denied";
         return (!value.eq_ignore_ascii_case("allow")).then_some(text);
     }
     if name != SOURCE_RANGES && !ADDRESSES.contains(&name) {
-        return Some("belongs to another load balancer, and has no effect here");
+        return Some("is for a different load balancer implementation and has no effect");
     }
     if !is_balanced {
         return Some("has no effect unless `type` is 'LoadBalancer'");
     }
     if name == SOURCE_RANGES {
-        let text = "must be ranges such as 10.0.0.0/8, with commas; any other entry allows nobody";
+        let text =
+            "must be comma-separated CIDRs such as 10.0.0.0/8; invalid entries match no client";
         return items.any(|range| !names::cidr(range).is_empty()).then_some(text);
     }
     let is_one = items.next().is_none_or(|ip| matches!(ip.parse(), Ok(IpAddr::V4(_))));
-    (!is_one || items.next().is_some()).then_some("only one IPv4 address of the pool is assigned")
+    (!is_one || items.next().is_some()).then_some("only one IPv4 address is assigned from the pool")
 }
 
 #[cfg(test)]

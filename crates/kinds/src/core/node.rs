@@ -7,7 +7,8 @@ use crate::{
     meta::{field::Check, names},
 };
 
-/// The condition that says whether the pods of a node reach all other nodes, and by which path.
+/// The condition that reports whether the pods of a node can reach all other nodes, and by which
+/// path.
 pub const REACH_CONDITION: &str = "PodNetworkReady";
 
 /// The reason of this condition when the node reaches all others without a tunnel.

@@ -1,4 +1,4 @@
-//! PersistentVolumes: storage that exists before a claim uses it.
+//! PersistentVolumes: storage that exists before a PVC uses it.
 
 use k8s_openapi::api::core::v1::{
     ObjectReference, PersistentVolume, PersistentVolumeSpec, PersistentVolumeStatus,
@@ -31,7 +31,7 @@ const NOT_SOURCES: [&str; 9] = [
     "volumeAttributesClassName",
     "volumeMode",
 ];
-/// The order in which Kubernetes looks for sources: the first source that is set counts.
+/// The order in which Kubernetes checks sources: the first one that is set is used.
 const ORDER: [&str; 22] = [
     "hostPath",
     "gcePersistentDisk",
@@ -80,7 +80,7 @@ impl Kind for PersistentVolume {
         self.status = Some(PersistentVolumeStatus { phase, ..Default::default() });
     }
 
-    /// Keeps the claim that the volume is bound to.
+    /// Keeps the PVC that the volume is bound to.
     fn prepare_adopt(&mut self, live: &Self) {
         let (Some(spec), Some(before)) = (&mut self.spec, &live.spec) else { return };
         let kept = |claim: &ObjectReference| (claim.namespace.clone(), claim.name.clone());
@@ -110,7 +110,7 @@ pub(crate) fn default_spec(spec: &mut PersistentVolumeSpec) {
     quantity::round(spec.capacity.as_mut());
     fill(&mut spec.persistent_volume_reclaim_policy, "Retain");
     fill(&mut spec.volume_mode, "Filesystem");
-    // For a volume, an empty class equals an absent class; for a claim it does not.
+    // For a volume, an empty class equals an absent class; for a PVC it does not.
     spec.storage_class_name.take_if(|name| name.is_empty());
     if let Some(source) = &mut spec.host_path {
         source.type_.get_or_insert_default();
@@ -141,7 +141,7 @@ fn sources(spec: &PersistentVolumeSpec) -> Map<String, Value> {
     let value = serde_json::to_value(spec).unwrap_or(Value::Null);
     let Value::Object(mut map) = value else { return Map::new() };
     map.retain(|key, _| !NOT_SOURCES.contains(&key.as_str()));
-    // The Secret for enlarging a volume is the only part of a source that may change.
+    // The Secret for volume expansion is the only part of a source that may change.
     if let Some(csi) = map.get_mut("csi").and_then(Value::as_object_mut) {
         csi.remove("controllerExpandSecretRef");
     }
@@ -175,7 +175,7 @@ fn validate_spec(spec: &PersistentVolumeSpec, check: &mut Check) {
     validate_source(spec, check);
 }
 
-/// Validates the access modes of a volume or a claim.
+/// Validates the access modes of a volume or a PVC.
 pub(crate) fn validate_access_modes(
     field: &str,
     modes: &[String],
@@ -263,8 +263,8 @@ fn validate_source(spec: &PersistentVolumeSpec, check: &mut Check) {
 fn validate_csi(source: &Value, spec: &PersistentVolumeSpec, check: &mut Check) {
     volume_source::validate("spec", "csi", source, check);
     if source["driver"] != model::LOCAL_DRIVER {
-        let text = "no pod can mount this volume unless it uses nfs, local or hostPath: CSI \
-                    drivers are accepted but not acted on yet";
+        let text = "pods can mount this volume only if it uses nfs, local or hostPath: CSI drivers \
+             are accepted but not implemented yet";
         check.warn("spec.csi", text);
     }
     if source["volumeHandle"].as_str().is_none_or(str::is_empty) {

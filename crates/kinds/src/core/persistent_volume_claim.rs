@@ -1,4 +1,4 @@
-//! PersistentVolumeClaims: storage that pods ask for by name.
+//! PersistentVolumeClaims: storage that pods request by name.
 
 use k8s_openapi::{
     api::core::v1::{
@@ -109,7 +109,7 @@ fn copy_source(spec: &mut PersistentVolumeClaimSpec) {
     }
 }
 
-/// Validates the spec of a claim, alone or in a template.
+/// Validates the spec of a PVC, standalone or in a template.
 pub(crate) fn validate_spec(at: &str, spec: &PersistentVolumeClaimSpec, check: &mut Check) {
     let modes = spec.access_modes.as_deref().unwrap_or_default();
     let field = format!("{at}.accessModes");
@@ -194,10 +194,10 @@ fn changeable(
     bound: bool,
 ) -> PersistentVolumeClaimSpec {
     let mut same = after.clone();
-    // The binding sets the volume; a default class may be set after the creation of the claim.
+    // Binding sets the volume; a default class may be set after the PVC is created.
     if before.volume_name.as_deref().is_none_or(str::is_empty) {
         same.volume_name.clone_from(&before.volume_name);
-        // A claim that waits for its data source may give it up and start empty.
+        // A PVC that is waiting for its data source may drop it and start empty.
         if after.data_source.is_none() && after.data_source_ref.is_none() {
             same.data_source.clone_from(&before.data_source);
             same.data_source_ref.clone_from(&before.data_source_ref);

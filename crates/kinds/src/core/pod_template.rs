@@ -1,4 +1,4 @@
-//! PodTemplates and ControllerRevisions: data that other programs read.
+//! PodTemplates and ControllerRevisions: data that controllers and clients read.
 
 use k8s_openapi::api::{apps::v1::ControllerRevision, core::v1::PodTemplate};
 

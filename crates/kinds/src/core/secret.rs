@@ -63,7 +63,7 @@ impl OfType for Secret {
             let value = get(key).filter(|value| *key != "ssh-privatekey" || !value.0.is_empty());
             match value {
                 None => check.required(format!("data[{key}]"), ""),
-                // Sealed values are checked when they are opened.
+                // Sealed values are checked when they are decrypted.
                 Some(value) if key.starts_with(".docker") && !Seal::covers(&value.0) => {
                     let read = serde_json::from_slice::<Map<String, Value>>(&value.0);
                     if let Err(error) = read {

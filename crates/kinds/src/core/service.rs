@@ -20,9 +20,9 @@ use crate::{
 /// The node ports of Kubernetes' default range.
 pub(crate) const NODE_PORTS: RangeInclusive<i32> = 30000..=32767;
 const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
-/// Most seconds for which a client keeps its pod.
+/// Maximum session affinity timeout, in seconds.
 const AFFINITY_SECONDS_MAX: i32 = 86_400;
-/// Default number of seconds for which a client keeps its pod (three hours).
+/// Default session affinity timeout, in seconds (three hours).
 const AFFINITY_SECONDS: i32 = 10_800;
 
 /// Whether a Service still needs an address.
@@ -150,7 +150,7 @@ impl Kind for Service {
             spec.cluster_ips.clone_from(&before.cluster_ips);
         }
         if spec.ip_family_policy.as_deref() == Some("SingleStack") {
-            // The policy alone is enough to give the second family back.
+            // Changing only the policy is enough to release the second IP family.
             keep_first(&mut spec.cluster_ips, &before.cluster_ips);
             keep_first(&mut spec.ip_families, &before.ip_families);
         } else if let Some((own, all)) = spec.ip_families.as_mut().zip(before.ip_families.as_ref())
@@ -528,8 +528,8 @@ fn validate_traffic(spec: &ServiceSpec, check: &mut Check) {
     }
 }
 
-/// Validates the port at which a load balancer asks a node whether it has pods. Only a Service of
-/// type LoadBalancer with local traffic has this port.
+/// Validates the port on which a load balancer checks whether a node has pods. Only a LoadBalancer
+/// Service with local traffic has this port.
 fn validate_health_port(spec: &ServiceSpec, check: &mut Check) {
     let field = "spec.healthCheckNodePort";
     let Some(port) = spec.health_check_node_port.filter(|port| *port != 0) else { return };

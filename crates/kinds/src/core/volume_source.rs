@@ -182,7 +182,7 @@ fn validate_quobyte(at: &str, registry: &str, check: &mut Check) {
     }
 }
 
-/// Validates a folder or a file of the node.
+/// Validates a directory or file on the node.
 pub(crate) fn host_path(at: &str, source: &HostPathVolumeSource, check: &mut Check) {
     let field = format!("{at}.hostPath.path");
     if source.path.is_empty() {
@@ -202,12 +202,12 @@ pub fn nfs_host(server: &str) -> Option<&str> {
     (is_name || bare.parse::<std::net::IpAddr>().is_ok()).then_some(bare)
 }
 
-/// Validates a folder of an NFS server.
+/// Validates a directory on an NFS server.
 pub(crate) fn nfs(at: &str, nfs: &NFSVolumeSource, check: &mut Check) {
     if nfs.server.is_empty() {
         check.required(format!("{at}.nfs.server"), "");
     } else if nfs_host(&nfs.server).is_none() {
-        let text = "is not a host name or an IP address, so no node mounts the volume";
+        let text = "is not a hostname or an IP address, so the volume cannot be mounted";
         check.warn(format!("{at}.nfs.server"), text);
     }
     let field = format!("{at}.nfs.path");
@@ -230,7 +230,7 @@ const HOST_PATH_TYPES: [&str; 8] = [
     "Socket",
 ];
 
-/// Most characters of the name of a CSI driver.
+/// Maximum length of a CSI driver name.
 const DRIVER_NAME_MAX: usize = 63;
 
 /// Validates the name of a CSI driver.

@@ -1,4 +1,4 @@
-//! Commits: the facts from Git, and the state of their rollout.
+//! Commits: their Git metadata and the state of their rollout.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::{CommitRollout, OnFailure, UnpushedCommits};
 use crate::{CommitTally, Kind, meta::field::Check};
 
-/// A Git commit that the cluster has seen. Its name is the full id; for a source other than `main`,
-/// `<source>.<id>`.
+/// A Git commit that the cluster has seen. Its name is the full commit ID, or `<source>.<id>` for a
+/// source other than `main`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Commit {
@@ -19,9 +19,10 @@ pub struct Commit {
     pub api_version: String,
     /// `Commit`
     pub kind: String,
-    /// The name is the commit's full id; for a source other than `main`, `<source>.<id>`.
+    /// Object metadata. The name is the full commit ID, or `<source>.<id>` for a source other than
+    /// `main`.
     pub metadata: ObjectMeta,
-    /// The facts that Git has of the commit.
+    /// Git metadata of the commit.
     #[serde(default)]
     pub spec: CommitSpec,
     /// The state of the commit in the cluster.
@@ -29,39 +30,39 @@ pub struct Commit {
     pub status: CommitStatus,
 }
 
-/// The facts that Git has of a commit.
+/// Git metadata of a commit.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CommitSpec {
-    /// The name of the GitSource of the commit.
+    /// The name of the GitSource that the commit belongs to.
     #[serde(default)]
     pub source: String,
     /// The author's name.
     #[serde(default)]
     pub author: String,
-    /// The author's e-mail address.
+    /// The author's email address.
     #[serde(default)]
     pub email: String,
-    /// The time of the author's change, in milliseconds since 1970.
+    /// The author date, in milliseconds since the Unix epoch.
     #[serde(default)]
     pub authored_at: i64,
-    /// The time of the commit, in milliseconds since 1970.
+    /// The commit date, in milliseconds since the Unix epoch.
     #[serde(default)]
     pub committed_at: i64,
-    /// The first line of the commit's message.
+    /// The first line of the commit message.
     #[serde(default)]
     pub subject: String,
-    /// The full ids of the commit's parents.
+    /// The full IDs of the parent commits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parents: Vec<String>,
-    /// The signer and the key, when the source verifies signatures.
+    /// The signer and key, if the source verifies signatures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<String>,
-    /// The other repositories that the commit builds on, each with the commit that its tag named
-    /// when the cluster first used it.
+    /// The other repositories that the commit uses as bases, each with the commit that its tag
+    /// pointed to when the cluster first used it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub bases: BTreeMap<String, String>,
-    /// The volumes that claims get back, because the commit reverts their deletion.
+    /// The volumes that are restored to PVCs because the commit reverts their deletion.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restored_volumes: Vec<RestoredVolume>,
 }
@@ -72,29 +73,30 @@ pub struct CommitSpec {
 pub struct RestoredVolume {
     /// The name of the PersistentVolume.
     pub name: String,
-    /// The full id of the commit with which its claim was deleted.
+    /// The full ID of the commit that deleted the volume's PVC.
     pub deleted_by: String,
 }
 
-/// The progress of a commit.
+/// The state of a commit.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 pub enum CommitState {
-    /// The cluster has accepted the commit, and has not begun its rollout.
+    /// The cluster has accepted the commit but has not started its rollout.
     #[default]
     Admitted,
-    /// The rollout changes pods.
+    /// The rollout is updating pods.
     Progressing,
-    /// All objects of the commit run.
+    /// All objects of the commit are healthy.
     Healthy,
-    /// The deadline passed, or an object that ran does not run any more.
+    /// The deadline was exceeded, or an object that was healthy no longer is.
     Degraded,
-    /// The cluster did not accept the commit; `problems` has the reasons. The commit before stays.
+    /// The cluster rejected the commit; `problems` lists the reasons. The previous commit stays
+    /// applied.
     Refused,
-    /// A later commit replaced this commit before it was healthy.
+    /// A later commit replaced this commit before it became healthy.
     Superseded,
-    /// A freeze holds the commit: the commit before stays until the freeze ends.
+    /// A freeze blocks the commit. The previous commit stays applied until the freeze ends.
     Held,
 }
 
@@ -102,34 +104,34 @@ pub enum CommitState {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CommitStatus {
-    /// The progress of the commit.
+    /// The state of the commit.
     #[serde(default)]
     pub state: CommitState,
-    /// The reason for the state, in one word (`ProgressDeadlineExceeded`).
+    /// A machine-readable reason for the state, such as `ProgressDeadlineExceeded`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// The explanation of the state, in one sentence.
+    /// A human-readable explanation of the state.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// All reasons for which the commit was refused.
+    /// All reasons why the commit was rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
-    /// Warnings for the author; they do not refuse the commit.
+    /// Warnings for the author. They do not cause the commit to be rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Problem>,
     /// The number of objects of each kind in the commit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub counts: BTreeMap<String, u64>,
-    /// The changes since the commit before.
+    /// The changes since the previous commit.
     #[serde(default)]
     pub changes: CommitChanges,
-    /// The times at which the commit reached its states.
+    /// The times at which the commit reached each state.
     #[serde(default)]
     pub timings: CommitTimings,
-    /// Seconds that the commit may take to become healthy.
+    /// The deadline for the commit to become healthy, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_seconds: Option<i64>,
-    /// The reaction to a failure, when the commit's message sets one (`On-Failure:`).
+    /// The action to take on failure, if the commit message sets one (`On-Failure:`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<OnFailure>,
     /// The conditions that `kubectl wait` and kstatus read: `Ready`, and `Reconciling` or `Stalled`
@@ -139,54 +141,54 @@ pub struct CommitStatus {
     /// The generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The rollout of the workloads that the commit changed; absent unless the commit was admitted.
+    /// The rollout of the workloads that the commit changed. Set only if the commit was accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<CommitRollout>,
-    /// The commits up to this one that are not pushed yet; only on the running commit.
+    /// The commits up to this one that have not been pushed yet. Set only on the applied commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unpushed: Option<UnpushedCommits>,
-    /// The objects that rollbacks removed from Git and kept in the cluster because they may hold
+    /// The objects that rollbacks removed from Git but kept in the cluster because they may contain
     /// data, as `Kind.group/namespace/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retained: Vec<String>,
-    /// The failure of the rollout, for which the commit is rolled back. The commit is not run
+    /// The rollout failure that caused the commit to be rolled back. The commit is not applied
     /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<CommitFailure>,
-    /// The freeze that holds the commit, while it is held.
+    /// The freeze that is currently blocking the commit, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<CommitHold>,
-    /// Further commits for the metrics: those that the cluster has forgotten, and the earlier runs
-    /// of this commit.
+    /// Additional counts for metrics: commits that the cluster no longer stores, and earlier
+    /// rollouts of this commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<CommitTally>,
 }
 
-/// A freeze that holds a commit.
+/// A freeze that blocks a commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CommitHold {
     /// The name of the Freeze.
     pub freeze: String,
-    /// The end of the freeze, in milliseconds since 1970.
+    /// The end of the freeze, in milliseconds since the Unix epoch.
     pub until_at: i64,
     /// The reason for the freeze.
     pub reason: String,
 }
 
-/// A failed rollout, and the reaction to it.
+/// A failed rollout and the action taken in response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CommitFailure {
-    /// The full id of the commit that ran before the commits at fault.
+    /// The full ID of the commit that was applied before the faulty commits.
     pub good: String,
-    /// The reason for the failure, in one sentence.
+    /// A human-readable reason for the failure.
     pub problem: String,
-    /// A digest of all objects of the commit: a commit with the same objects is not run again.
+    /// A digest of all objects of the commit. A commit with the same objects is not applied again.
     pub content: String,
     /// The files of the objects that failed.
     pub files: Vec<String>,
-    /// The full ids of the admitted commits at fault, oldest first.
+    /// The full IDs of the faulty commits that were accepted, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub commits: Vec<String>,
     /// The workloads that failed and the configuration that they refer to, as
@@ -196,14 +198,14 @@ pub struct CommitFailure {
     /// The namespaces to which the rollback is limited, because only hooks with that scope failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub namespaces: Vec<String>,
-    /// The observations at the time of the failure: objects, exit codes, events.
+    /// Diagnostics from the time of the failure: objects, exit codes and events.
     pub evidence: Vec<String>,
     /// The state of the revert.
     pub revert: RevertState,
-    /// The full id of the revert, or of the commit that replaced the failed commit at the source.
+    /// The full ID of the revert, or of the commit that replaced the failed commit in the source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// The reason why the desired branch has no revert.
+    /// The reason why the revert is not on the desired branch.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
 }
@@ -213,18 +215,18 @@ pub struct CommitFailure {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 pub enum RevertState {
-    /// The revert is not pushed yet.
+    /// The revert has not been pushed yet.
     #[default]
     Due,
     /// The revert is on the desired branch.
     Pushed,
-    /// The desired branch did not accept the revert, which is on `mainstay/revert/<name of the
+    /// The desired branch rejected the revert, so it was pushed to `mainstay/revert/<name of the
     /// Commit>`.
     Proposed,
-    /// There is no revert: the source says so (`onFailure: hold`), or its repository accepts no
-    /// pushes.
+    /// No revert is pushed, because the source sets `onFailure: hold` or its repository does not
+    /// accept pushes.
     Held,
-    /// Another commit was pushed first, and the cluster follows it instead.
+    /// Another commit was pushed first, and the cluster applies it instead.
     Overtaken,
 }
 
@@ -232,37 +234,37 @@ pub enum RevertState {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CommitChanges {
-    /// New objects.
+    /// The number of added objects.
     #[serde(default)]
     pub added: u64,
-    /// Changed objects.
+    /// The number of changed objects.
     #[serde(default)]
     pub changed: u64,
-    /// Deleted objects.
+    /// The number of deleted objects.
     #[serde(default)]
     pub pruned: u64,
 }
 
-/// The times at which a commit reached its states, in milliseconds since 1970.
+/// The times at which a commit reached each state, in milliseconds since the Unix epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CommitTimings {
-    /// The cluster first saw the commit at the remote.
+    /// When the cluster first saw the commit on the remote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen_at: Option<i64>,
-    /// The cluster accepted the commit.
+    /// When the cluster accepted the commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admitted_at: Option<i64>,
-    /// The last pod of the rollout got a node.
+    /// When the last pod of the rollout was scheduled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduled_at: Option<i64>,
-    /// The last pod of the rollout was running.
+    /// When the last pod of the rollout started running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running_at: Option<i64>,
-    /// The commit was healthy for the first time.
+    /// When the commit first became healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub healthy_at: Option<i64>,
-    /// The commit missed its deadline or was refused.
+    /// When the commit missed its deadline or was rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_at: Option<i64>,
 }
@@ -271,7 +273,7 @@ impl Kind for Commit {
     fn validate(&self, check: &mut Check) {
         let name = self.metadata.name.as_deref().unwrap_or_default();
         if CommitName::parse(name).is_none() {
-            let why = "must be a full commit id, of another source than main <source>.<id>";
+            let why = "must be a full commit ID, or <source>.<id> for a source other than main";
             check.invalid("metadata.name", name, why);
         }
     }

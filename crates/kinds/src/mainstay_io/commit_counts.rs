@@ -1,4 +1,4 @@
-//! The number of commits by result. The count never falls, even when State forgets old commits.
+//! The number of commits by result. Counts never decrease, even when State drops old commits.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,18 @@ use crate::{CommitState, CommitStatus};
 /// The upper bounds of the buckets for the duration of commits, in seconds.
 pub const COMMIT_SECONDS: [f64; 10] = [0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0];
 
-/// Commits by their result; each commit is counted once it has ended.
+/// Commit counts by result. A commit is counted once it has finished.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CommitTally {
     /// Commits that became healthy, or that a later commit replaced.
     pub succeeded: u64,
-    /// Commits that the cluster refused.
+    /// Commits that the cluster rejected.
     pub refused: u64,
     /// Commits whose rollout failed, by reason.
     pub failed: BTreeMap<String, u64>,
-    /// The number of commits in each bucket of [`COMMIT_SECONDS`], and at the end the number of
-    /// slower commits.
+    /// The number of commits in each bucket of [`COMMIT_SECONDS`], followed by the number of slower
+    /// commits.
     pub took: Vec<u64>,
     /// The total duration of these commits, in milliseconds.
     pub took_ms: i64,
@@ -45,7 +45,7 @@ impl CommitTally {
             _ => {}
         }
         let timings = &status.timings;
-        // The first end counts: a commit that recovers later had already ended.
+        // The first outcome is used: a commit that recovers later had already finished.
         let end = timings.healthy_at.into_iter().chain(timings.failed_at).min();
         if let (Some(start), Some(end)) = (timings.seen_at, end) {
             self.add_time(end.saturating_sub(start).max(0));
@@ -96,7 +96,7 @@ mod tests {
         (tally.succeeded, failed, tally.refused, took, tally.took_ms)
     }
 
-    /// Must not happen: a count that falls during the rollout of a commit.
+    /// A count must not decrease during the rollout of a commit.
     #[test]
     fn commit_is_counted_once_finished_and_counts_never_decrease() {
         use CommitState::{Admitted, Degraded, Healthy, Progressing, Refused, Superseded};

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Kind, meta::field::Check};
 
-/// A period in which the cluster does not change: commits with changes are held until it ends. A
-/// commit or the time in `until` ends it.
+/// A period in which the cluster does not change: commits with changes are blocked until it ends.
+/// It is ended by a commit or expires at the time in `until`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Freeze {
@@ -16,38 +16,39 @@ pub struct Freeze {
     pub api_version: String,
     /// `Freeze`
     pub kind: String,
-    /// The name of the freeze, different from all others.
+    /// Object metadata. The name of the freeze must be unique.
     pub metadata: ObjectMeta,
-    /// The end, the reason and the scope of the freeze.
+    /// The end time, reason and scope of the freeze.
     #[serde(default)]
     pub spec: FreezeSpec,
 }
 
-/// The end, the reason and the scope of a freeze.
+/// The end time, reason and scope of a freeze.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FreezeSpec {
-    /// The time at which the freeze ends by itself (RFC 3339).
+    /// The time at which the freeze expires (RFC 3339).
     #[serde(default)]
     pub until: String,
-    /// The reason for the freeze, which the authors of held commits see.
+    /// The reason for the freeze, shown to the authors of blocked commits.
     #[serde(default)]
     pub reason: String,
-    /// Folders or files whose objects do not change. With `namespaces`, an object does not change
-    /// when it is in either.
+    /// Directories or files whose objects are frozen. If `namespaces` is also set, an object is
+    /// frozen if it matches either.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<String>,
-    /// Namespaces whose objects do not change. Without `namespaces` and `paths`, no object changes.
+    /// Namespaces whose objects are frozen. If neither `namespaces` nor `paths` is set, all objects
+    /// are frozen.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub namespaces: Vec<String>,
-    /// The sources whose commits are held (`main`, or the name of a GitSource); all when empty. A
-    /// freeze from a source other than `main` applies only to that source.
+    /// The sources whose commits are blocked (`main`, or the name of a GitSource). Defaults to all
+    /// sources. A freeze from a source other than `main` applies only to that source.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<String>,
 }
 
 impl FreezeSpec {
-    /// The end of the freeze; `None` when `until` is not a time.
+    /// The end of the freeze; `None` if `until` is not a valid timestamp.
     pub fn end(&self) -> Option<Timestamp> {
         let at: k8s_openapi::jiff::Timestamp = self.until.parse().ok()?;
         Some(Timestamp(at.as_millisecond()))
@@ -58,17 +59,17 @@ impl Kind for Freeze {
     fn validate(&self, check: &mut Check) {
         let spec = &self.spec;
         if spec.until.is_empty() {
-            check.required("spec.until", "when it ends, as 2026-12-24T18:00:00Z");
+            check.required("spec.until", "the end time, such as 2026-12-24T18:00:00Z");
         } else if spec.end().is_none() {
-            let why = "must be a time with a zone, as 2026-12-24T18:00:00Z";
+            let why = "must be a timestamp with a time zone, such as 2026-12-24T18:00:00Z";
             check.invalid("spec.until", &spec.until, why);
         }
         if spec.reason.trim().is_empty() {
-            check.required("spec.reason", "whoever is held reads it");
+            check.required("spec.reason", "shown to the authors of blocked commits");
         }
         for (at, path) in spec.paths.iter().enumerate() {
             if path.starts_with('/') || path.split('/').any(|part| part == "..") {
-                let why = "must be a path inside the repository, as apps/shop";
+                let why = "must be a path inside the repository, such as apps/shop";
                 check.invalid(format!("spec.paths[{at}]"), path, why);
             }
         }

@@ -1,4 +1,4 @@
-//! Sources: the repositories that the cluster follows, and their state.
+//! Sources: the repositories that the cluster tracks, and their state.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use model::{CommitId, Problem, Timestamp};
@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Atomic, GitSourceUnits, Kind, meta::field::Check};
 
-/// Most characters of a source's name, because the names of its commits begin with it.
+/// Maximum length of a source name, which is the prefix of its commits' names.
 pub(super) const SOURCE_NAME_MAX: usize = 180;
 
-/// A branch, tag or commit of a repository, which the cluster follows.
+/// A branch, tag or commit of a Git repository that the cluster tracks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GitSource {
@@ -18,139 +18,143 @@ pub struct GitSource {
     pub api_version: String,
     /// `GitSource`
     pub kind: String,
-    /// The name of the source; `main` for the source in the configuration.
+    /// Object metadata. The source from the cluster configuration is named `main`.
     pub metadata: ObjectMeta,
-    /// The repository that the cluster follows, and the rules for its commits.
+    /// The repository to track and the rules for its commits.
     #[serde(default)]
     pub spec: GitSourceSpec,
-    /// The state of the source at the remote and in the cluster.
+    /// The state of the source on the remote and in the cluster.
     #[serde(default)]
     pub status: GitSourceStatus,
 }
 
-/// The repository that the cluster follows, and the rules for its commits.
+/// The repository to track and the rules for its commits.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GitSourceSpec {
     /// The URL of the repository: `file://`, `http(s)://` or `ssh://`.
     pub url: String,
-    /// The branch, tag or commit that the cluster follows.
+    /// The branch, tag or commit to track.
     #[serde(default)]
     pub reference: GitReference,
-    /// The folder of the repository that is read; the whole repository when empty.
+    /// The directory in the repository to read manifests from. Defaults to the whole repository.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub path: String,
-    /// The part that is accepted or refused together: the `whole` commit, or each `unit`, which is
-    /// a folder directly below `path` (`whole` when absent). Only for sources that a `GitSource` in
-    /// Git defines.
+    /// What is accepted or rejected atomically: the `whole` commit, or each `unit`, which is a
+    /// directory directly under `path`. Defaults to `whole`. Applies only to sources defined by a
+    /// `GitSource` in Git.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub atomic: Option<Atomic>,
-    /// Seconds between two fetches from the remote when no hook reports a push (30 when absent).
+    /// The interval between fetches from the remote when no webhook reports a push, in seconds.
+    /// Defaults to 30.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interval_seconds: Option<i64>,
-    /// The limits for deletions without approval.
+    /// The limits on deletions without approval.
     #[serde(default)]
     pub prune: PruneSpec,
-    /// The reaction to a failed rollout of a commit (`revert` when absent).
+    /// The action to take when the rollout of a commit fails. Defaults to `revert`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<OnFailure>,
-    /// Seconds that a commit may take to become healthy (600 when absent).
+    /// The deadline for a commit to become healthy, in seconds. Defaults to 600.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_seconds: Option<i64>,
-    /// Paths with a deadline of their own. The longest deadline of the paths that a commit touches
-    /// counts; `deadlineSeconds` applies to all other files. `Deploy-Deadline:` in the message of a
-    /// commit overrides both.
+    /// Per-path deadlines. The longest deadline among the paths that a commit changes applies;
+    /// `deadlineSeconds` applies to all other files. `Deploy-Deadline:` in the commit message
+    /// overrides both.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deadlines: Vec<PathDeadline>,
-    /// The signatures that a commit needs; when absent, the cluster takes the commits of everybody
-    /// who can push.
+    /// The signatures that commits require. If unset, the cluster accepts commits from anyone who
+    /// can push.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<VerifySpec>,
-    /// Whether a commit must have the running commit among its ancestors (when absent, true with
-    /// `verify` and false without).
+    /// Whether a commit must be a descendant of the applied commit. Defaults to true if `verify` is
+    /// set, and to false otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fast_forward_only: Option<bool>,
-    /// The namespaces whose objects the source may hold. When empty, it may hold objects of all
-    /// namespaces and of the whole cluster.
+    /// The namespaces in which the source is allowed to manage objects. If empty, all namespaces
+    /// and cluster-scoped objects are allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub namespaces: Vec<String>,
-    /// The kinds that the source may hold (`Deployment`); all when empty. With `namespaces`, the
-    /// source may hold objects of the whole cluster only of the kinds that are named here.
+    /// The kinds that the source is allowed to contain, such as `Deployment`. Defaults to all
+    /// kinds. If `namespaces` is set, cluster-scoped objects are allowed only for the kinds listed
+    /// here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kinds: Vec<String>,
-    /// The service account whose rights the source has (`namespace/name`): the source may not
-    /// create, update or delete objects that the account may not. For roles the account needs
-    /// `escalate`, for their bindings `bind`.
+    /// The service account whose permissions the source has (`namespace/name`). The source can
+    /// create, update or delete only objects that the account can. Roles require the verb
+    /// `escalate`, and role bindings require `bind`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_account: Option<String>,
     /// The Secret with the credentials for the remote (`namespace/name`): `username` and
     /// `password`, or `identity` (a private SSH key) and `known_hosts`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
-    /// The sources that come first: a new commit is taken once each of them runs its newest commit
-    /// and is healthy. A source with the same repository and reference must have seen the same
-    /// commit. The running commit is never held back. Only for sources that a `GitSource` in Git
-    /// defines.
+    /// The sources that this source depends on. A new commit is applied once each of them has
+    /// applied its latest commit and is healthy. A dependency with the same repository and
+    /// reference must have seen the same commit. The applied commit is never blocked. Applies only
+    /// to sources defined by a `GitSource` in Git.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<String>,
-    /// Whether the cluster takes no new commits of the source; its objects keep running.
+    /// Whether to stop applying new commits from the source. Its objects keep running.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub suspend: bool,
 }
 
-/// The deadline for commits that touch a path.
+/// The deadline for commits that change a path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PathDeadline {
-    /// A folder or a file of the repository; for each file, the deepest path counts.
+    /// A directory or file in the repository. For each file, the most specific path applies.
     pub path: String,
-    /// Seconds until the objects below the path must be healthy.
+    /// The deadline for the objects under the path to become healthy, in seconds.
     pub seconds: i64,
 }
 
 impl PathDeadline {
-    /// The mistake in the path or the seconds, if there is one.
+    /// The error in the path or the seconds, if any.
     pub fn problem(&self) -> Option<String> {
         match (self.path.trim_matches('/').is_empty(), self.seconds > 0) {
-            (true, _) => {
-                Some("path: name a folder or a file; for all there is deadlineSeconds".to_owned())
-            }
-            (_, false) => Some(format!("seconds: {} is not above 0", self.seconds)),
+            (true, _) => Some(
+                "path: must be a directory or file; use deadlineSeconds for the whole repository"
+                    .to_owned(),
+            ),
+            (_, false) => Some(format!("seconds: must be greater than 0, got {}", self.seconds)),
             (false, true) => None,
         }
     }
 }
 
-/// The signatures that commits need.
+/// The signatures that commits require.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct VerifySpec {
     /// The commits that must be signed.
     pub mode: VerifyMode,
-    /// The signers with SSH keys, in OpenSSH's format (`allowed_signers`): `ann@example.org
-    /// ssh-ed25519 AAAA…`, with `valid-after`, `valid-before` and `namespaces`.
+    /// The allowed SSH signers, in OpenSSH's `allowed_signers` format: `ann@example.org ssh-ed25519
+    /// AAAA…`. Supports `valid-after`, `valid-before` and `namespaces`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub allowed_signers: String,
-    /// SSH keys that are no longer valid, one public key a line.
+    /// Revoked SSH keys, one public key per line.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub revoked_keys: String,
-    /// Armoured OpenPGP public keys of the signers; the servers need `gpg`.
+    /// ASCII-armored OpenPGP public keys of the signers. Requires `gpg` on the servers.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub pgp_keys: String,
-    /// The newest commit that needs no signature (full id); earlier commits need none either.
+    /// The full ID of the latest commit that does not require a signature. Earlier commits do not
+    /// require one either.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
-    /// Whether a commit needs the approval of a second key: a signed commit on top of it without
-    /// changes, or a signed merge.
+    /// Whether a commit requires approval by a second key: a signed empty commit on top of it, or a
+    /// signed merge.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub approval: bool,
 }
 
 impl VerifySpec {
-    /// The mistake in the settings for this reference, if there is one.
+    /// The error in the settings for this reference, if any.
     pub fn problem(&self, reference: &GitReference) -> Option<&'static str> {
         let lacks_tag = self.mode == VerifyMode::Tag && reference.tag.is_none();
-        lacks_tag.then_some("may be tag only where reference.tag names one")
+        lacks_tag.then_some("may be tag only when reference.tag is set")
     }
 }
 
@@ -158,84 +162,84 @@ impl VerifySpec {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum VerifyMode {
-    /// All commits since the running commit.
+    /// All commits since the applied commit.
     #[default]
     All,
-    /// The newest commit, whose signature covers the commits before it.
+    /// The latest commit, whose signature covers the commits before it.
     Head,
-    /// The tag that the source follows (`reference.tag`, an annotated tag), whose signature covers
-    /// all its commits.
+    /// The tracked tag (`reference.tag`, an annotated tag), whose signature covers all its commits.
     Tag,
 }
 
-/// A branch, a tag or a commit: at most one of them. Without any, the remote's HEAD.
+/// A branch, tag or commit. At most one may be set. Defaults to the remote's HEAD.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GitReference {
-    /// A branch (`main`).
+    /// A branch, such as `main`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub branch: Option<String>,
-    /// A tag (`v1.2`).
+    /// A tag, such as `v1.2`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tag: Option<String>,
-    /// A full commit id.
+    /// A full commit ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
 }
 
-/// The limits for deletions without a `Prune-Approved:` trailer.
+/// The limits on deletions without a `Prune-Approved:` trailer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PruneSpec {
-    /// Most per cent of the live objects that one commit may delete (50 when absent).
+    /// The maximum percentage of the live objects that one commit may delete. Defaults to 50.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub share_percent_max: Option<u32>,
-    /// Whether objects stay when their files are deleted.
+    /// Whether to keep objects when their files are deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disabled: bool,
 }
 
-/// The state of a source at the remote and in the cluster.
+/// The state of a source on the remote and in the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GitSourceStatus {
-    /// The full id of the newest commit at the remote.
+    /// The full ID of the latest commit on the remote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_commit: Option<String>,
-    /// The full id of the newest commit that the cluster accepted; for a source with units, the
-    /// newest commit that all units have checked.
+    /// The full ID of the latest commit that the cluster accepted. For a source with units, the
+    /// latest commit that all units have checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admitted_commit: Option<String>,
-    /// The full id of the newest commit that the cluster refused.
+    /// The full ID of the latest commit that the cluster rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_commit: Option<String>,
-    /// The problems for which the newest commit was refused, or the warnings for the running
-    /// commit.
+    /// The reasons why the latest commit was rejected, or the warnings for the applied commit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
-    /// Seconds that the running commit may take to become healthy, when the commit or its paths set
-    /// a deadline. Only for sources that a `GitSource` in Git defines.
+    /// The deadline for the applied commit to become healthy, in seconds, if the commit or its
+    /// paths set one. Set only for sources defined by a `GitSource` in Git.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_seconds: Option<i64>,
-    /// The state in which the newest commit was judged. Only for sources that a `GitSource` in Git
-    /// defines.
+    /// The state against which the latest commit was validated. Set only for sources defined by a
+    /// `GitSource` in Git.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub judged: Option<GitSourceJudged>,
-    /// The number of units, and of ready units, for a source with units.
+    /// The total and ready number of units, for a source with units.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub units: Option<GitSourceUnits>,
-    /// The time at which the cluster first saw `observedCommit`, in milliseconds since 1970.
-    /// Fetches without a new commit are not recorded, so that a cluster at rest writes nothing.
+    /// The time at which the cluster first saw `observedCommit`, in milliseconds since the Unix
+    /// epoch. Fetches that find no new commit are not recorded, so that an idle cluster writes
+    /// nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_fetch_at: Option<i64>,
-    /// `SourceReady`: whether the remote answers, or the reason why not. `Ready`: whether the
-    /// newest commit runs and is healthy; only for sources that a `GitSource` in Git defines.
+    /// `SourceReady` reports whether the remote is reachable, or why not. `Ready` reports whether
+    /// the latest commit is applied and healthy, and is set only for sources defined by a
+    /// `GitSource` in Git.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }
 
 impl GitSourceStatus {
-    /// Records the newest commit at the remote.
+    /// Records the latest commit on the remote.
     pub fn observe(&mut self, tip: &CommitId, at: Timestamp) {
         let tip = Some(tip.to_string());
         if self.observed_commit != tip {
@@ -245,16 +249,16 @@ impl GitSourceStatus {
     }
 }
 
-/// The state in which a commit was judged. When the source or the roles of its account have changed
-/// since, the commit is judged again.
+/// The state against which a commit was validated. If the source or the roles of its service
+/// account have changed since, the commit is validated again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GitSourceJudged {
     /// The generation of the source.
     pub generation: i64,
-    /// The revision of the cluster's state.
+    /// The revision of the cluster state.
     pub revision: u64,
-    /// The full id of the commit.
+    /// The full ID of the commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
 }
@@ -267,7 +271,7 @@ impl Kind for GitSource {
         let reference = &self.spec.reference;
         let set = [&reference.branch, &reference.tag, &reference.commit];
         if set.iter().filter(|r| r.is_some()).count() > 1 {
-            check.forbidden("spec.reference", "may name only one of branch, tag and commit");
+            check.forbidden("spec.reference", "may specify only one of branch, tag and commit");
         }
         if let Some(why) = self.spec.verify.as_ref().and_then(|v| v.problem(reference)) {
             check.forbidden("spec.verify.mode", why);
@@ -290,20 +294,20 @@ impl Kind for GitSource {
             check.invalid("metadata.name", &name, &why);
         }
         if spec.depends_on.contains(&name) {
-            check.forbidden("spec.dependsOn", "may not name the source itself");
+            check.forbidden("spec.dependsOn", "may not refer to the source itself");
         }
     }
 }
 
-/// The reaction to a failed rollout of a commit.
+/// The action to take when the rollout of a commit fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum OnFailure {
-    /// The cluster applies a revert of the commit, and pushes it.
+    /// The cluster applies a revert of the commit and pushes it.
     #[default]
     Revert,
-    /// The cluster applies a revert of the commit, and does not push it.
+    /// The cluster applies a revert of the commit but does not push it.
     Hold,
-    /// The failed commit stays, and people decide.
+    /// The failed commit stays applied; an operator decides what to do.
     Ignore,
 }

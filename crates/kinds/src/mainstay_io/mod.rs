@@ -1,8 +1,8 @@
-//! mainstay's own kinds: `GitSource` (a source that the cluster follows), `Commit` (a commit and
+//! The `mainstay.io` kinds: `GitSource` (a source that the cluster tracks), `Commit` (a commit and
 //! its state) and `Freeze` (a period without changes).
 //!
-//! In: manifests from Git, and objects that the cluster writes. Out: types with documented fields,
-//! and the mistakes in a value. Called by `typed` and the registry. Never here: the reaction to
+//! Input: manifests from Git, and objects that the cluster writes. Output: types with documented
+//! fields, and validation errors. Called by `typed` and the registry. Not here: reconciling
 //! these objects.
 
 use k8s_openapi::{
@@ -76,27 +76,27 @@ own_kind!(Commit, "Commit", "commits");
 own_kind!(GitSource, "GitSource", "gitsources");
 own_kind!(Freeze, "Freeze", "freezes");
 
-/// The type of a receiver of notices.
+/// The type of a notification receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum NoticeKind {
-    /// Commit statuses of GitHub; `url` is the repository in its API
+    /// GitHub commit statuses. `url` is the API URL of the repository
     /// (`https://api.github.com/repos/<owner>/<name>`).
     Github,
-    /// Commit statuses of GitLab; `url` is the project in its API
+    /// GitLab commit statuses. `url` is the API URL of the project
     /// (`https://gitlab.example.org/api/v4/projects/<id>`).
     Gitlab,
-    /// Commit statuses of Gitea and Forgejo; `url` is the repository in its API
+    /// Gitea and Forgejo commit statuses. `url` is the API URL of the repository
     /// (`https://gitea.example.org/api/v1/repos/<owner>/<name>`).
     Gitea,
-    /// Build statuses of Bitbucket Cloud; `url` is the repository in its API
+    /// Bitbucket Cloud build statuses. `url` is the API URL of the repository
     /// (`https://api.bitbucket.org/2.0/repositories/<workspace>/<name>`).
     Bitbucket,
-    /// Commit statuses of Azure DevOps; `url` is the repository in its API
+    /// Azure DevOps commit statuses. `url` is the API URL of the repository
     /// (`https://dev.azure.com/<organization>/<project>/_apis/git/repositories/<name>`).
     AzureDevops,
-    /// A webhook at `url`, which gets JSON in mainstay's own format.
+    /// A generic webhook at `url` that receives JSON in mainstay's format.
     Webhook,
-    /// A chat (Slack, Mattermost and similar), which gets one line of text at `url`.
+    /// A chat service (Slack, Mattermost or similar) that receives one line of text at `url`.
     Slack,
 }

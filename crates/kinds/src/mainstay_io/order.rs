@@ -15,8 +15,8 @@ const HOOK_DELETES: [&str; 2] =
     ["mainstay.io/hook-delete-policy", "argocd.argoproj.io/hook-delete-policy"];
 /// The annotation that limits a hook to its namespace, with the value `Namespace`.
 pub const HOOK_SCOPE: &str = "mainstay.io/hook-scope";
-/// The annotation that keeps the wave and the dependencies of an object from holding up other
-/// namespaces, with the value `Namespace`.
+/// The annotation that, with the value `Namespace`, keeps an object's wave and dependencies from
+/// blocking other namespaces.
 pub const ORDER_SCOPE: &str = "mainstay.io/order-scope";
 const HELM_POLICY: &str = "helm.sh/resource-policy";
 const HELM_HOOK: &str = "helm.sh/hook";
@@ -27,10 +27,10 @@ const PRUNE: &str = "kustomize.toolkit.fluxcd.io/prune";
 const SSA: &str = "kustomize.toolkit.fluxcd.io/ssa";
 const RECONCILE: &str = "kustomize.toolkit.fluxcd.io/reconcile";
 
-/// Most objects that one object waits for by name; for more objects there are waves.
+/// Maximum number of named dependencies per object; waves are for larger sets.
 const AFTER_MAX: usize = 100;
 
-/// Sync options that ask for the normal behaviour, or that have no effect here.
+/// Sync options that request the default behavior or have no effect in mainstay.
 const WITHOUT_EFFECT: [&str; 9] = [
     "Validate",
     "SkipDryRunOnMissingResource",
@@ -51,7 +51,7 @@ pub enum Apply {
     Always,
     /// Only when the object does not exist.
     IfNotPresent,
-    /// Never: another program manages the object.
+    /// Never: another tool manages the object.
     Never,
 }
 
@@ -98,15 +98,15 @@ pub struct Hook {
     pub is_namespaced: bool,
 }
 
-/// The order of an object within its commit, and its handling, as its annotations say.
+/// The order and handling of an object within its commit, as set by its annotations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Order {
-    /// The wave of the object: it starts when all objects of lower waves are healthy; 0 when
-    /// absent.
+    /// The wave of the object: it starts when all objects of lower waves are healthy. Defaults to
+    /// 0.
     pub wave: i32,
     /// The objects, in any source, that must be healthy first.
     pub after: Vec<Key>,
-    /// Whether `wave` and `after` hold up nothing in other namespaces.
+    /// Whether `wave` and `after` block only objects in the same namespace.
     pub is_namespaced: bool,
     /// Whether the object stays when its file is deleted.
     pub keep: bool,
@@ -128,7 +128,7 @@ impl Order {
 pub struct OrderFault {
     /// The name of the annotation.
     pub annotation: &'static str,
-    /// The mistake, and the valid values.
+    /// The error, and the valid values.
     pub message: String,
 }
 
@@ -156,20 +156,26 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
     for (name, text) in annotations(WAVES) {
         match text.trim().parse() {
             Ok(wave) => order.wave = wave,
-            Err(_) => fault(name, format!("{text:?} is not a number: write \"1\" or \"-1\"")),
+            Err(_) => fault(
+                name,
+                format!("{text:?} is not a number; use an integer such as \"1\" or \"-1\""),
+            ),
         }
     }
     for (name, text) in annotations(DEPENDS_ON) {
         for one in text.split(',').map(str::trim).filter(|one| !one.is_empty()) {
             match dependency(one) {
                 Some(key) if order.after.len() < AFTER_MAX => order.after.push(key),
-                Some(_) => fault(name, format!("names more than {AFTER_MAX} objects: use waves")),
+                Some(_) => {
+                    fault(name, format!("lists more than {AFTER_MAX} objects; use waves instead"))
+                }
                 None => fault(
                     name,
                     format!(
-                        "{one:?} names no object: write group/namespaces/namespace/Kind/name \
-                         (apps/namespaces/default/Deployment/db), or group/Kind/name for one \
-                         without a namespace"
+                        "{one:?} is not a valid object reference; use \
+                         group/namespaces/namespace/Kind/name \
+                         (apps/namespaces/default/Deployment/db), or group/Kind/name for a \
+                         cluster-scoped object"
                     ),
                 ),
             }
@@ -178,17 +184,22 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
     match object.annotation(ORDER_SCOPE) {
         None | Some("Source") => {}
         Some("Namespace") => order.is_namespaced = true,
-        Some(other) => fault(ORDER_SCOPE, format!("{other:?}: write Source or Namespace")),
+        Some(other) => fault(ORDER_SCOPE, format!("{other:?}: must be Source or Namespace")),
     }
     for (name, text) in annotations(HOOKS) {
         match (text.trim(), HookPhase::parse(text.trim())) {
             ("Skip", _) => order.apply = Apply::Never,
             (_, Some(_)) if !may_be_hook => {
-                fault(name, format!("a hook is a Job or a Pod: make {kind} an object like others"));
+                fault(
+                    name,
+                    format!(
+                        "a hook must be a Job or a Pod; remove the annotation from this {kind}"
+                    ),
+                );
             }
             (_, Some(phase)) => order.hook = Some(hook(phase)),
             _ => {
-                let text = format!("{text:?}: write PreSync, Sync, PostSync, SyncFail or Skip");
+                let text = format!("{text:?}: must be PreSync, Sync, PostSync, SyncFail or Skip");
                 fault(name, text);
             }
         }
@@ -207,7 +218,7 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
         match object.annotation(HOOK_SCOPE) {
             None | Some("Source") => {}
             Some("Namespace") => hook.is_namespaced = true,
-            Some(other) => fault(HOOK_SCOPE, format!("{other:?}: write Source or Namespace")),
+            Some(other) => fault(HOOK_SCOPE, format!("{other:?}: must be Source or Namespace")),
         }
         let helm = object.annotation(HELM_DELETE).map(|text| (HELM_DELETE, text));
         let all = annotations(HOOK_DELETES).chain(helm).flat_map(|(name, text)| {
@@ -221,7 +232,7 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
                 "BeforeHookCreation" | "before-hook-creation" => {}
                 _ => fault(
                     name,
-                    format!("{one:?}: write HookSucceeded, HookFailed or BeforeHookCreation"),
+                    format!("{one:?}: must be HookSucceeded, HookFailed or BeforeHookCreation"),
                 ),
             }
         }
@@ -232,7 +243,7 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
             Some(("Prune" | "Delete", "false" | "confirm")) => order.keep = true,
             Some(("Prune" | "Delete" | "PruneLast", "true" | "false")) => {}
             Some((known, _)) if WITHOUT_EFFECT.contains(&known) => {}
-            _ => fault(SYNC_OPTIONS, format!("{option:?} is not an option we know: remove it")),
+            _ => fault(SYNC_OPTIONS, format!("unknown option {option:?}; remove it")),
         }
     }
     let mut choice = |name: &'static str, known: &[&str]| {
@@ -240,7 +251,7 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
         if known.contains(&text) {
             return Some(text);
         }
-        fault(name, format!("{text:?}: write {}", known.join(", ")));
+        fault(name, format!("{text:?}: supported values: {}", known.join(", ")));
         None
     };
     order.keep |= choice(PRUNE, &["disabled", "enabled"]) == Some("disabled");
@@ -407,7 +418,7 @@ mod tests {
             &expect![[r#"
                 wave 0, after [], keep false, Always
                 PreSync, goes false false
-                mainstay.io/hook: "Before": write PreSync, Sync, PostSync, SyncFail or Skip
+                mainstay.io/hook: "Before": must be PreSync, Sync, PostSync, SyncFail or Skip
             "#]],
         );
     }
@@ -424,11 +435,11 @@ mod tests {
             ],
             &expect![[r#"
                 wave 0, after [], keep false, Always
-                mainstay.io/wave: "first" is not a number: write "1" or "-1"
-                mainstay.io/depends-on: "Deployment/db" names no object: write group/namespaces/namespace/Kind/name (apps/namespaces/default/Deployment/db), or group/Kind/name for one without a namespace
-                argocd.argoproj.io/hook: a hook is a Job or a Pod: make ConfigMap an object like others
-                argocd.argoproj.io/sync-options: "Prune=maybe" is not an option we know: remove it
-                kustomize.toolkit.fluxcd.io/ssa: "Sometimes": write Override, Merge, IfNotPresent, Ignore
+                mainstay.io/wave: "first" is not a number; use an integer such as "1" or "-1"
+                mainstay.io/depends-on: "Deployment/db" is not a valid object reference; use group/namespaces/namespace/Kind/name (apps/namespaces/default/Deployment/db), or group/Kind/name for a cluster-scoped object
+                argocd.argoproj.io/hook: a hook must be a Job or a Pod; remove the annotation from this ConfigMap
+                argocd.argoproj.io/sync-options: unknown option "Prune=maybe"; remove it
+                kustomize.toolkit.fluxcd.io/ssa: "Sometimes": supported values: Override, Merge, IfNotPresent, Ignore
             "#]],
         );
     }

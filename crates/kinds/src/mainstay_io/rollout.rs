@@ -1,24 +1,25 @@
-//! The rollout of a commit, and commits that run before they are pushed.
+//! The rollout of a commit, and commits that are applied before they are pushed.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The rollout of what a commit changed: the workloads whose pod template or referenced
-/// configuration it changed, and its hooks. Other workloads do not affect it.
+/// The rollout of a commit's changes: its hooks, and the workloads whose pod template or referenced
+/// configuration it changed. Other workloads do not affect it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CommitRollout {
-    /// The progress of the rollout.
+    /// The state of the rollout.
     pub state: RolloutState,
-    /// What the rollout waits for, or why it failed.
+    /// What the rollout is waiting for, or why it failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// The purpose of the commit.
     pub purpose: CommitPurpose,
-    /// The full id of the commit that ran before; absent for the first commit of a source.
+    /// The full ID of the previously applied commit. Not set for the first commit of a source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base: Option<String>,
-    /// The full id of a later commit that changed a workload before this rollout had finished it.
+    /// The full ID of a later commit that changed a workload before this rollout had finished
+    /// updating it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub superseded_by: Option<String>,
     /// The hooks that have succeeded, as `Kind.group/namespace/name`.
@@ -33,7 +34,7 @@ pub struct CommitRollout {
     pub retried_content: String,
 }
 
-/// The progress of a rollout.
+/// The state of a rollout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum RolloutState {
     /// A workload or hook of the commit is not ready yet.
@@ -43,7 +44,7 @@ pub enum RolloutState {
     Complete,
     /// A workload or hook of the commit failed, or missed the deadline.
     Failed,
-    /// The result is that of the commit in `supersededBy`.
+    /// The commit in `supersededBy` determines the result.
     Superseded,
 }
 
@@ -59,18 +60,18 @@ pub enum CommitPurpose {
     Rollback,
 }
 
-/// Commits that the cluster runs and that are not on the followed branch.
+/// Commits that are applied in the cluster but are not on the tracked branch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UnpushedCommits {
-    /// The full id of the commit of the branch on which they are based.
+    /// The full ID of the commit on the branch that they are based on.
     pub base: String,
-    /// The commits, oldest first. The last one is the running commit.
+    /// The commits, oldest first. The last one is the applied commit.
     pub commits: Vec<UnpushedCommit>,
     /// Why the last push failed; empty before the first attempt.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
-    /// Whether the repository rejected the push, which is then not repeated.
+    /// Whether the repository rejected the push. A rejected push is not retried.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub rejected: bool,
     /// The branch to which the commits were pushed instead.
@@ -78,18 +79,18 @@ pub struct UnpushedCommits {
     pub proposed_on: Option<String>,
 }
 
-/// One commit that is not on the followed branch.
+/// A commit that is not on the tracked branch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UnpushedCommit {
-    /// The full id of the commit.
+    /// The full ID of the commit.
     pub id: String,
-    /// The first line of the commit's message.
+    /// The first line of the commit message.
     pub subject: String,
-    /// For an automatic rollback: the full id of the commit whose rollout failed.
+    /// For an automatic rollback, the full ID of the commit whose rollout failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reverts: Option<String>,
-    /// Why the commit is only pushed when a person asks for it.
+    /// Why the commit is pushed only on a user's request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held: Option<String>,
 }

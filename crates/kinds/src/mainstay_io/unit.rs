@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 use super::git_source::SOURCE_NAME_MAX;
 use crate::{GitSource, GitSourceSpec, meta::names};
 
-/// The part of a source that is accepted or refused together.
+/// The part of a source that is accepted or rejected atomically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Atomic {
-    /// A whole commit: one problem refuses all of it.
+    /// The whole commit: one error rejects all of it.
     #[default]
     Whole,
-    /// Each folder directly below `path`: the folder becomes a `GitSource` of its own,
-    /// `<name>-<folder>`, and its problems do not hold up the other folders.
+    /// Each directory directly under `path`. The directory becomes a separate `GitSource` named
+    /// `<name>-<directory>`, and its errors do not block the other directories.
     Unit,
 }
 
@@ -30,18 +30,18 @@ pub struct GitSourceUnits {
 }
 
 impl GitSourceSpec {
-    /// Whether each folder directly below the path is a unit.
+    /// Whether each directory directly under the path is a unit.
     pub fn is_by_unit(&self) -> bool {
         self.atomic == Some(Atomic::Unit)
     }
 
-    /// The source of one unit: that of its parent, but only with the unit's folder. The parent
-    /// waits for the dependencies, once for all units.
+    /// The spec of one unit: that of its parent, restricted to the unit's directory. The parent
+    /// waits for the dependencies on behalf of all units.
     pub fn of_unit(&self, folder: &str) -> Self {
         Self { path: self.path_of(folder), atomic: None, depends_on: Vec::new(), ..self.clone() }
     }
 
-    /// The path of a file or folder directly below the path of the source.
+    /// The path of a file or directory directly under the path of the source.
     pub fn path_of(&self, name: &str) -> String {
         let path = self.path.trim_matches('/');
         if path.is_empty() { name.to_owned() } else { format!("{path}/{name}") }
@@ -49,7 +49,7 @@ impl GitSourceSpec {
 }
 
 impl GitSource {
-    /// The name of the unit for a folder; `None` when that is not a valid name for a source.
+    /// The name of the unit for a directory; `None` if that is not a valid source name.
     pub fn unit_name(source: &str, folder: &str) -> Option<String> {
         let name = format!("{source}-{folder}");
         let fits = name.len() <= SOURCE_NAME_MAX && names::dns1123_subdomain(&name).is_empty();

@@ -1,13 +1,14 @@
-//! A mistake in one field, in Kubernetes' words.
+//! Field errors, in Kubernetes' wording.
 
 use std::fmt;
 
-/// The reason why a field is refused. The names are those of Kubernetes' `details.causes[].reason`.
+/// The reason why a field is rejected. The names are those of Kubernetes'
+/// `details.causes[].reason`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     /// The field is absent or empty, but required.
     Required,
-    /// The value does not fit the field.
+    /// The value is not valid for the field.
     Invalid,
     /// The value is not one of the supported values.
     NotSupported,
@@ -30,7 +31,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// The word in a Kubernetes Status: `FieldValueRequired`.
+    /// The cause reason in a Kubernetes Status: `FieldValueRequired`.
     pub fn as_cause(self) -> &'static str {
         match self {
             Self::Required => "FieldValueRequired",
@@ -46,7 +47,7 @@ impl Reason {
         }
     }
 
-    /// Whether Kubernetes answers with 400, because the object cannot be read, rather than with
+    /// Whether Kubernetes responds with 400, because the object cannot be decoded, rather than with
     /// 422.
     pub fn is_decoding(self) -> bool {
         matches!(self, Self::TypeInvalid | Self::Unknown)
@@ -75,12 +76,13 @@ impl fmt::Display for FieldError {
     }
 }
 
-/// Collects the mistakes in one object, so that all are reported at once.
+/// Collects the errors in one object, so that all are reported together.
 #[derive(Default)]
 pub(crate) struct Check {
     pub(crate) errors: Vec<FieldError>,
     pub(crate) warnings: Vec<FieldError>,
-    /// Fields of [`crate::Kind::NEEDED`] that the input lacks; the typed object does not show that.
+    /// Fields of [`crate::Kind::NEEDED`] that are missing from the input; the typed object does not
+    /// show that.
     pub(crate) absent: Vec<&'static str>,
 }
 

@@ -1,5 +1,5 @@
-//! The label selector of a request (`labelSelector=a in (b,c),!d`), with Kubernetes' messages for
-//! its mistakes.
+//! The label selector of a request (`labelSelector=a in (b,c),!d`), with Kubernetes' error
+//! messages.
 
 use std::{fmt, iter::Peekable, vec::IntoIter};
 
@@ -10,7 +10,7 @@ use crate::meta::names;
 /// Operators and punctuation; longer ones come before their prefixes.
 const SYMBOLS: [&str; 9] = ["!=", "==", "=", "!", "(", ")", ",", ">", "<"];
 
-/// The first mistake in a label selector.
+/// The first error in a label selector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabelQueryError(String);
 
@@ -20,13 +20,13 @@ impl fmt::Display for LabelQueryError {
     }
 }
 
-/// Parses a selector, and refuses keys and values that no label can have.
+/// Parses a selector, and rejects invalid label keys and values.
 pub fn parse_label_query(text: &str) -> Result<Selector, LabelQueryError> {
     Tokens::of(text).selector()?;
     Selector::parse(text).map_err(|error| LabelQueryError(error.to_string()))
 }
 
-/// The words and symbols of a selector; the empty text stands for its end.
+/// The tokens of a selector; the empty string marks the end.
 struct Tokens<'a>(Peekable<IntoIter<&'a str>>);
 
 impl<'a> Tokens<'a> {
@@ -159,7 +159,7 @@ mod tests {
         }
     }
 
-    /// The beginnings of the answers of kube-apiserver 1.34.
+    /// Prefixes of the responses of kube-apiserver 1.34.
     #[test]
     fn mistakes_have_the_messages_of_kubernetes() {
         let of_list = [

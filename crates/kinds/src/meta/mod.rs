@@ -10,7 +10,7 @@ use model::Labels;
 
 use super::{KindInfo, meta::field::Check};
 
-/// Most bytes in the annotations of one object: 256 KiB, as in Kubernetes.
+/// Maximum size of one object's annotations, in bytes: 256 KiB, as in Kubernetes.
 const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
 /// Finalizers that need no domain in their name.
 const STANDARD_FINALIZERS: [&str; 3] = ["kubernetes", "orphan", "foregroundDeletion"];
@@ -96,7 +96,7 @@ fn validate_finalizers(finalizers: &[String], check: &mut Check) {
     }
 }
 
-/// Validates one finalizer; Kubernetes reports some mistakes with the path of the whole `list`.
+/// Validates one finalizer; Kubernetes reports some errors with the path of the whole `list`.
 pub(super) fn validate_finalizer(list: &str, item: &str, name: &str, check: &mut Check) {
     check.text(list, name, names::qualified_name(name));
     if !name.contains('/') && !STANDARD_FINALIZERS.contains(&name) {
@@ -154,7 +154,7 @@ pub(super) fn validate_selector(field: &str, selector: &LabelSelector, check: &m
     }
 }
 
-/// Refuses changes of metadata that are not allowed.
+/// Rejects metadata changes that are not allowed.
 pub(super) fn validate_update(live: &ObjectMeta, new: &ObjectMeta, check: &mut Check) {
     if live.deletion_timestamp.is_none() {
         return;

@@ -32,11 +32,11 @@ const LABEL_1035: &str = "a DNS-1035 label must consist of lower case alphanumer
      '-', start with an alphabetic character, and end with an alphanumeric character (e.g. \
      'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')";
 
-/// Most characters of a DNS label (RFC 1123).
+/// Maximum length of a DNS label (RFC 1123).
 const LABEL_MAX: usize = 63;
-/// Most characters of a DNS name (RFC 1123).
+/// Maximum length of a DNS name (RFC 1123).
 const SUBDOMAIN_MAX: usize = 253;
-/// Most characters of a port's name (RFC 6335).
+/// Maximum length of a port name (RFC 6335).
 const PORT_NAME_MAX: usize = 15;
 
 type Messages = Vec<String>;
@@ -138,7 +138,7 @@ pub(crate) fn domain_prefixed_path(value: &str) -> Messages {
     messages
 }
 
-/// A search domain of a resolver: a subdomain that may hold underscores.
+/// A resolver search domain: a subdomain that may contain underscores.
 pub(crate) fn dns_search(value: &str) -> Messages {
     let part = |p: &str| shaped(p.strip_prefix('_').unwrap_or(p), lower, b"-_");
     let holds = value.split('.').all(part);

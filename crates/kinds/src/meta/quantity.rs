@@ -108,7 +108,7 @@ fn parse(text: &str) -> Option<(i128, Format)> {
     Some((if negative { -nanos } else { nanos }, format))
 }
 
-/// As [`canonical`], but rounded up to thousandths: resource lists hold no finer quantities.
+/// As [`canonical`], but rounded up to thousandths, the precision of resource lists.
 fn canonical_milli(text: &str) -> Result<String, QuantityError> {
     let (nanos, _) = parse(text).ok_or(QuantityError)?;
     if nanos % 1_000_000 == 0 {

@@ -10,10 +10,10 @@ use crate::{
     meta::{field::Check, names},
 };
 
-/// Most endpoints of one slice, and most addresses of one endpoint, as in Kubernetes.
+/// Maximum number of endpoints per slice, and of addresses per endpoint, as in Kubernetes.
 const ENDPOINTS_MAX: usize = 1000;
 const ADDRESSES_MAX: usize = 100;
-/// Most addresses times ports of one slice; each pair needs memory on every node.
+/// Maximum product of addresses and ports per slice; each pair needs memory on every node.
 const PAIRS_MAX: usize = 250_000;
 
 /// Whether a slice would exhaust the memory of an agent. Nodes ignore such a slice.
@@ -40,7 +40,8 @@ impl Kind for EndpointSlice {
         }
         if is_oversized_slice(self) {
             let text = format!(
-                "addresses times ports are more than {PAIRS_MAX}, so nodes ignore the slice: split it"
+                "the number of addresses multiplied by the number of ports exceeds {PAIRS_MAX}, so \
+                 nodes ignore the EndpointSlice; split it"
             );
             check.warn("ports", text);
         }

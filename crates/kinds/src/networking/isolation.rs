@@ -14,9 +14,9 @@ use model::Selector;
 /// The direction of a connection, as a pod sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Direction {
-    /// Another program connects to the pod.
+    /// A peer connects to the pod.
     Ingress,
-    /// The pod connects to another program.
+    /// The pod connects to a peer.
     Egress,
 }
 
@@ -42,13 +42,13 @@ pub fn isolates(policy: &NetworkPolicy, pod: &Pod, direction: Direction) -> bool
         && spec.pod_selector.as_ref().is_none_or(|selector| selects(selector, pod))
 }
 
-/// The addresses of a pod that takes part in connections of its own: at most one of each family.
-/// None for a pod that shares its node's network, has ended, or has no address yet.
+/// The pod's own addresses: at most one per IP family. None for a pod that uses host networking,
+/// has terminated, or has no address yet.
 pub fn addresses(pod: &Pod) -> BTreeSet<IpAddr> {
     pod.status.as_ref().map(|status| addresses_by(pod, status)).unwrap_or_default()
 }
 
-/// The same by another status than the one in the pod.
+/// The same, using the given status instead of the pod's.
 pub fn addresses_by(pod: &Pod, status: &PodStatus) -> BTreeSet<IpAddr> {
     let is_over = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
     let shares_network = |pod: &Pod| pod.spec.as_ref()?.host_network;
@@ -71,7 +71,7 @@ pub fn named_port(pod: &Pod, name: &str, protocol: &str) -> Option<i32> {
     found.map(|port| port.container_port)
 }
 
-/// Whether a selector fits the labels of a pod.
+/// Whether a selector matches the labels of a pod.
 pub fn selects(selector: &LabelSelector, pod: &Pod) -> bool {
     let selector = Selector::from_label_selector(selector);
     selector.is_ok_and(|selector| selector.matches(pod.metadata.labels.as_ref()))

@@ -9,7 +9,7 @@ use crate::{
     meta::{field::Check, names},
 };
 
-/// Most ranges: one for each address family.
+/// Maximum number of ranges: one per IP family.
 const RANGES_MAX: usize = 2;
 const RANGES: &str = "spec.cidrs";
 const IMMUTABLE: &str = "field is immutable";

@@ -81,7 +81,7 @@ impl Kinds {
         self.iter().filter(|info| info.plural == plural).find_map(|info| at(info, api_version))
     }
 
-    /// Whether the cluster has a policy that could object to a write.
+    /// Whether the cluster has a policy that could reject a write.
     pub fn has_policies(&self) -> bool {
         !self.policies.is_empty()
     }
@@ -101,7 +101,7 @@ impl Kinds {
         self.mutations.get(key).map(|rules| &**rules)
     }
 
-    /// Whether [`define`](Self::define) has to know an object of this kind.
+    /// Whether objects of this kind must be passed to [`define`](Self::define).
     pub fn is_definition(key: &Key) -> bool {
         key.is::<CustomResourceDefinition>()
             || key.is::<ValidatingAdmissionPolicy>()

@@ -22,15 +22,15 @@ const VOLUMES_ACTED_ON: [&str; 11] = [
 ];
 /// Fields of an Ingress' spec: backends that are not Services.
 const INGRESS: [&str; 2] = ["defaultBackend.resource", "rules[].http.paths[].backend.resource"];
-/// Fields of a claim's spec: the source of its first data.
+/// Fields of a PVC spec: the source of its initial data.
 const CLAIM: [&str; 2] = ["dataSourceRef", "dataSource"];
 
 /// The fields that have no effect, by the part of the object. `[]` stands for every item of a list.
 pub fn inert_fields() -> [(&'static str, &'static [&'static str]); 3] {
     [
-        ("the spec of a pod, also in templates", &POD),
-        ("the spec of an Ingress", &INGRESS),
-        ("the spec of a claim, also in templates (the claim stays `Pending`)", &CLAIM),
+        ("the Pod spec, including templates", &POD),
+        ("the Ingress spec", &INGRESS),
+        ("the PVC spec, including templates (the PVC stays `Pending`)", &CLAIM),
     ]
 }
 
@@ -42,7 +42,7 @@ pub fn mounted_volumes() -> impl Iterator<Item = &'static str> {
 /// Warns of every field that is set but has no effect.
 pub(crate) fn warn(info: &KindInfo, value: &Value, check: &mut Check) {
     if info.inert {
-        let text = format!("{}: its controller is not there yet: {TEXT}", info.kind);
+        let text = format!("{} has no controller: {TEXT}", info.kind);
         check.warn("kind", text);
     }
     if info.kind == "StatefulSet" {
@@ -73,10 +73,10 @@ pub(crate) fn warn(info: &KindInfo, value: &Value, check: &mut Check) {
     }
 }
 
-pub(crate) const TEXT: &str = "accepted but not acted on yet";
+pub(crate) const TEXT: &str = "accepted but not implemented yet";
 
 /// The reason why a pod gets no devices, and no volumes of other sources.
-const NO_DRIVERS: &str = "needs a driver of the kubelet, which Docker does not have";
+const NO_DRIVERS: &str = "requires a kubelet driver, which Docker does not provide";
 
 fn pod(spec: &Value, at: &str, check: &mut Check) {
     for field in POD.iter().filter(|field| spec.get(field).is_some()) {
@@ -98,12 +98,12 @@ fn pod(spec: &Value, at: &str, check: &mut Check) {
     }
 }
 
-/// Warns of a claim that asks for data from a snapshot, another claim or a volume populator.
+/// Warns about a PVC that requests data from a snapshot, another PVC or a volume populator.
 fn claim(spec: &Value, at: &str, check: &mut Check) {
     let source = CLAIM.into_iter().find(|field| spec[*field].is_object());
     if let Some(field) = source {
         let text = format!(
-            "a new claim stays Pending until a PersistentVolume is reserved for it, or dataSource \
+            "a new PVC stays Pending until a PersistentVolume is reserved for it, or dataSource \
              and dataSourceRef are removed: {TEXT}"
         );
         check.warn(format!("{at}.{field}"), text);

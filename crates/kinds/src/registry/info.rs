@@ -31,18 +31,18 @@ pub struct KindInfo {
     pub categories: Vec<SmolStr>,
     /// Whether the objects are in namespaces.
     pub namespaced: bool,
-    /// Whether the cluster itself makes the objects (nodes, leases, events, endpoints, commits):
-    /// Git must not hold them.
+    /// Whether the cluster itself creates the objects (nodes, leases, events, endpoints, commits).
+    /// Git must not contain them.
     pub runtime: bool,
-    /// Whether the kind has no controller yet: Git refuses it, and the API accepts it with a
-    /// warning.
+    /// Whether the kind has no controller yet: it is rejected from Git, and the API accepts it with
+    /// a warning.
     pub inert: bool,
     /// The other versions at which the kind is served, with their shapes.
     pub also: Vec<ServedAs>,
-    /// Whether `metadata.generation` counts the changes of the spec.
+    /// Whether spec changes increment `metadata.generation`.
     pub generation: bool,
-    /// Whether the kind has a `/status` path; then writes to the main path do not change the
-    /// status.
+    /// Whether the kind has a `/status` subresource; if so, writes to the main resource do not
+    /// change the status.
     pub status: bool,
     /// The place in the order in which objects are applied: lower numbers first.
     pub apply_order: u8,
@@ -106,11 +106,11 @@ pub(crate) type Decoded = (Object, Vec<FieldError>);
 /// The source of a new version, which decides which of its fields are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UpdateKind {
-    /// The owner of the object, by the main path.
+    /// The owner of the object, through the main resource.
     Update,
     /// A commit.
     Adopt,
-    /// A controller, which writes the status by its own path.
+    /// A controller, through the status subresource.
     Status,
 }
 

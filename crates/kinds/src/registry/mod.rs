@@ -129,7 +129,7 @@ impl KindInfo {
         self.namespaced = false;
         self
     }
-    fn made_by_cluster(mut self) -> Self {
+    fn created_by_cluster(mut self) -> Self {
         self.runtime = true;
         self
     }
@@ -216,12 +216,12 @@ fn core_group() -> Vec<KindInfo> {
             .short(&["no"])
             .cluster()
             .with_status()
-            .made_by_cluster()
+            .created_by_cluster()
             .table(&table::NODE, table::node),
         KindInfo::of::<ComponentStatus>("componentstatus", 5)
             .short(&["cs"])
             .cluster()
-            .made_by_cluster()
+            .created_by_cluster()
             .table(&table::COMPONENT_STATUS, table::component_status),
     ]
 }
@@ -245,13 +245,13 @@ fn apps_group() -> Vec<KindInfo> {
             .workload()
             .table(&table::DAEMON_SET, table::daemon_set),
         KindInfo::of::<ControllerRevision>("controllerrevision", 5)
-            .made_by_cluster()
+            .created_by_cluster()
             .table(&table::CONTROLLER_REVISION, table::controller_revision),
     ]
 }
 
 fn coordination_group() -> Vec<KindInfo> {
-    vec![KindInfo::of::<Lease>("lease", 5).made_by_cluster().table(&table::LEASE, table::lease)]
+    vec![KindInfo::of::<Lease>("lease", 5).created_by_cluster().table(&table::LEASE, table::lease)]
 }
 
 fn discovery_group() -> Vec<KindInfo> {
@@ -267,7 +267,7 @@ fn events_group() -> Vec<KindInfo> {
         KindInfo::of::<Event>("event", 5)
             .also(ServedAs::of::<events::v1::Event>(event::to_stored, event::from_stored))
             .short(&["ev"])
-            .made_by_cluster()
+            .created_by_cluster()
             .table(&table::EVENT, table::event),
     ]
 }
@@ -277,7 +277,7 @@ fn own_group() -> Vec<KindInfo> {
         KindInfo::of::<Commit>("commit", 5)
             .cluster()
             .with_status()
-            .made_by_cluster()
+            .created_by_cluster()
             .table(&table::COMMIT, table::commit),
         KindInfo::of::<GitSource>("gitsource", 5)
             .cluster()
@@ -410,7 +410,7 @@ fn certificates_group() -> Vec<KindInfo> {
             .short(&["csr"])
             .cluster()
             .with_status()
-            .made_by_cluster()
+            .created_by_cluster()
             .name_is(names::path_segment),
         KindInfo::of::<ClusterTrustBundle>("clustertrustbundle", 1)
             .table(&table::TRUST_BUNDLE, table::trust_bundle)
@@ -528,7 +528,7 @@ fn batch_group() -> Vec<KindInfo> {
     ]
 }
 
-/// The kinds for the number of pods, for the pods that must stay, and for priorities.
+/// The kinds for autoscaling, disruption budgets and priorities.
 fn policy_groups() -> Vec<KindInfo> {
     let v1 = ServedAs::of::<v1::HorizontalPodAutoscaler>(
         autoscaling::to_stored,
@@ -558,7 +558,7 @@ fn statics(texts: &[&'static str]) -> Vec<SmolStr> {
     texts.iter().map(|text| SmolStr::new_static(text)).collect()
 }
 
-/// Every built-in kind in the order of applying, and the position of each kind.
+/// Every built-in kind in apply order, and the position of each kind.
 struct Registry {
     kinds: Vec<Arc<KindInfo>>,
     positions: BTreeMap<GroupKind, usize>,
@@ -572,7 +572,7 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
     Registry { kinds, positions }
 });
 
-/// Every built-in kind, in the order of applying.
+/// Every built-in kind, in apply order.
 pub fn registry() -> &'static [Arc<KindInfo>] {
     &REGISTRY.kinds
 }

@@ -1,4 +1,4 @@
-//! The HTTP behaviour of each kind: verbs, subresources, and the differences between kinds.
+//! The HTTP behavior of each kind: verbs, subresources, and the differences between kinds.
 //!
 //! The tables are sorted by group and plural, and contain all kinds of Kubernetes, so that a kind
 //! behaves as in Kubernetes as soon as it is in the registry. Observed on Kubernetes 1.37.1.
@@ -14,7 +14,7 @@ use crate::{KindInfo, apiextensions::custom::ScalePaths, codec::types};
 pub struct Subresource {
     /// `scale`
     pub name: &'static str,
-    /// The kind of its requests and answers: `Scale`.
+    /// The kind of its requests and responses: `Scale`.
     pub kind: SmolStr,
     /// The group and version of that kind, when they differ from the object's own.
     pub group_version: Option<(&'static str, &'static str)>,
@@ -108,7 +108,7 @@ const SUBRESOURCES: &[(&str, &str, &[Subresource])] = &[
     ),
 ];
 
-/// Kinds whose absent objects a PUT creates.
+/// Kinds for which a PUT creates a missing object.
 const CREATED_BY_UPDATE: &[(&str, &str)] = &[
     ("", "endpoints"),
     ("", "events"),
@@ -142,7 +142,7 @@ const NEEDS_VERSION: &[(&str, &str)] = &[
     ("storagemigration.k8s.io", "storageversionmigrations"),
 ];
 
-/// Kinds whose DELETE answers with the object rather than a Status.
+/// Kinds whose DELETE returns the object rather than a Status.
 const DELETE_GIVES_OBJECT: &[(&str, &str)] = &[
     ("", "namespaces"),
     ("", "persistentvolumeclaims"),
@@ -347,7 +347,7 @@ impl KindInfo {
         self.is_custom() || self.is_in(NEEDS_VERSION)
     }
 
-    /// Whether DELETE answers with the object rather than a Status.
+    /// Whether DELETE returns the object rather than a Status.
     pub fn delete_gives_object(&self) -> bool {
         self.is_in(DELETE_GIVES_OBJECT)
     }
@@ -410,7 +410,7 @@ mod tests {
         serde_json::from_str(text).unwrap()
     }
 
-    /// Kubernetes' answers for one object of each kind.
+    /// Kubernetes' responses for one object of each kind.
     #[test]
     fn write_semantics_of_each_kind_match_kubernetes() {
         let kinds = oracle("kinds");
@@ -421,8 +421,8 @@ mod tests {
             }
             let name = &info.plural;
             assert_eq!(fact["putOfAbsent"] == 201, info.is_created_by_update(), "{name}");
-            // Kubernetes refuses these updates of a pod and a Job for another reason: they change
-            // fields that must not change.
+            // Kubernetes rejects these updates of a pod and a Job for another reason: they change
+            // immutable fields.
             let refuses = fact["putWithoutResourceVersionMessage"].as_str();
             let refuses = refuses.is_some_and(|text| text.contains("metadata.resourceVersion"));
             assert_eq!(refuses, info.needs_version(), "{name}");

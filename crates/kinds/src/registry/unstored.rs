@@ -1,4 +1,4 @@
-//! Requests that are answered but never stored: reviews, bindings, and the usage of nodes and pods.
+//! Resources that are served but never stored: reviews, bindings, and node and pod metrics.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use serde::Serialize;
 
 use crate::codec::schema::define;
 
-/// A resource that is answered but not stored.
+/// A resource that is served but not stored.
 #[derive(Debug)]
 pub struct VirtualResource {
     /// The API group of the resource.
@@ -60,8 +60,8 @@ impl VirtualResource {
 /// The group and version of the usage of nodes and pods.
 pub const METRICS: &str = "metrics.k8s.io/v1beta1";
 
-/// Resources that are answered but not stored.
-pub const ANSWERED: &[VirtualResource] = &[
+/// Resources that are served but not stored.
+pub const SERVED_ONLY: &[VirtualResource] = &[
     request_only::<Binding>("", ["bindings", "binding", "Binding"], true),
     request_only::<SelfSubjectReview>(
         "authentication.k8s.io",
@@ -133,12 +133,12 @@ const fn measured<T: JsonSchema>(names: [&'static str; 3], namespaced: bool) -> 
     }
 }
 
-/// The CPU and memory that a node uses.
+/// The CPU and memory usage of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "io.k8s.metrics.pkg.apis.metrics.v1beta1.NodeMetrics")]
 pub struct NodeMetrics {
-    /// Group and version of the object's kind.
+    /// The API group and version of the object.
     pub api_version: String,
     /// Kind of the object.
     pub kind: String,
@@ -152,12 +152,12 @@ pub struct NodeMetrics {
     pub usage: BTreeMap<String, Quantity>,
 }
 
-/// The CPU and memory that the containers of a pod use.
+/// The CPU and memory usage of a pod's containers.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "io.k8s.metrics.pkg.apis.metrics.v1beta1.PodMetrics")]
 pub struct PodMetrics {
-    /// Group and version of the object's kind.
+    /// The API group and version of the object.
     pub api_version: String,
     /// Kind of the object.
     pub kind: String,
@@ -171,7 +171,7 @@ pub struct PodMetrics {
     pub containers: Vec<ContainerMetrics>,
 }
 
-/// The CPU and memory that a container uses.
+/// The CPU and memory usage of a container.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "io.k8s.metrics.pkg.apis.metrics.v1beta1.ContainerMetrics")]

@@ -1,5 +1,5 @@
-//! Kinds of Kubernetes that the cluster does not serve, or does not act on yet, so that each
-//! refusal names its kind.
+//! Kubernetes kinds that the cluster does not serve or does not implement yet, so that each
+//! rejection names its kind.
 
 use crate::{KindInfo, registry};
 
@@ -15,8 +15,8 @@ pub fn is_kubernetes_group(group: &str) -> bool {
     KNOWN.iter().any(|(version, _)| of(version)) || REPLACED.iter().any(|(old, ..)| of(old))
 }
 
-/// The reason why a kind that is not in the registry, or has no controller, is refused: the field
-/// with the mistake, and what to do instead.
+/// The reason why a kind that is not in the registry, or has no controller, is rejected: the
+/// offending field, and what to do instead.
 pub fn unsupported(api_version: &str, kind: &str) -> (&'static str, String) {
     let as_problem =
         |(field, text): (&'static str, String)| (field, format!("Unsupported value: {text}"));
@@ -25,17 +25,17 @@ pub fn unsupported(api_version: &str, kind: &str) -> (&'static str, String) {
 
 fn reason(api_version: &str, kind: &str) -> (&'static str, String) {
     if kind == "PodSecurityPolicy" {
-        let text = "it was removed from Kubernetes: remove it here too, and label the namespace with \
-                    pod-security.kubernetes.io/enforce: baseline (or restricted) instead";
+        let text = "removed from Kubernetes; remove this object and label the namespace with \
+             pod-security.kubernetes.io/enforce: baseline (or restricted) instead";
         return ("kind", format!("{kind:?}: {text}"));
     }
     let replaced = REPLACED.iter().find(|(old, k, _)| *old == api_version && *k == kind);
     if let Some((_, _, new)) = replaced {
         let served = served().any(|i| i.kind == kind && i.api_version == *new);
         let end = if served {
-            format!("is served as {new} now; write apiVersion: {new}")
+            format!("has moved to {new}; use apiVersion: {new}")
         } else {
-            format!("is {new} now, which is not supported yet")
+            format!("has moved to {new}, which is not supported yet")
         };
         return ("apiVersion", format!("{api_version:?}: {kind} {end}"));
     }
@@ -44,7 +44,7 @@ fn reason(api_version: &str, kind: &str) -> (&'static str, String) {
     }
     if let Some(info) = served().find(|i| i.kind == kind) {
         let text = format!(
-            "{api_version:?}: {kind} is served as {0}; write apiVersion: {0}",
+            "{api_version:?}: {kind} is served as {0}; use apiVersion: {0}",
             info.api_version
         );
         return ("apiVersion", text);
@@ -57,7 +57,7 @@ fn reason(api_version: &str, kind: &str) -> (&'static str, String) {
     ("kind", format!("{kind:?}: {api_version} has no kind {kind}{hint}"))
 }
 
-/// The kinds that a repository may hold; kinds without a controller are refused.
+/// The kinds that a repository may contain; kinds without a controller are rejected.
 fn served() -> impl Iterator<Item = &'static KindInfo> {
     registry().iter().map(|info| &**info).filter(|info| !info.inert)
 }

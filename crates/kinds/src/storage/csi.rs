@@ -23,7 +23,7 @@ use crate::{
 const TOKEN_SECONDS_MIN: i64 = 600;
 /// Longest lifetime of a driver's token, in seconds.
 const TOKEN_SECONDS_MAX: i64 = 1 << 32;
-/// Most characters of the id that a driver gives a node.
+/// Maximum length of the ID that a driver gives a node.
 const NODE_ID_MAX: usize = 256;
 
 impl Kind for CSIDriver {

@@ -10,9 +10,9 @@ use crate::{
     meta::{field::Check, names},
 };
 
-/// Most parameters of a class.
+/// Maximum number of parameters per class.
 const PARAMETERS_MAX: usize = 512;
-/// Most bytes of all parameters of a class: 256 KiB.
+/// Maximum total size of a class's parameters, in bytes: 256 KiB.
 const PARAMETERS_BYTES_MAX: usize = 256 << 10;
 
 /// Whether a class is known to need a CSI driver. Other provisioners can run as pods.
@@ -33,8 +33,8 @@ impl Kind for StorageClass {
         validate_parameters(self.parameters.as_ref(), check);
         if is_of_csi_driver(self) {
             let text = format!(
-                "claims of this class stay Pending unless it names {}: CSI drivers are accepted \
-                 but not acted on yet",
+                "PVCs of this class stay Pending unless the provisioner is {}: CSI drivers are \
+                 accepted but not implemented yet",
                 model::LOCAL_DRIVER
             );
             check.warn("provisioner", text);
@@ -76,7 +76,7 @@ impl Kind for StorageClass {
     }
 }
 
-/// Validates the name of the program that provides a class's volumes.
+/// Validates the name of the provisioner or driver of a class.
 fn validate_driver(field: &str, name: &str, check: &mut Check) {
     match name {
         "" => check.required(field, ""),
@@ -84,7 +84,7 @@ fn validate_driver(field: &str, name: &str, check: &mut Check) {
     }
 }
 
-/// Refuses the change of a field of a class, without its value, as Kubernetes does.
+/// Rejects a change to a field of a class without showing its value, as Kubernetes does.
 fn stays(field: &str, same: bool, check: &mut Check) {
     if !same {
         check.invalid(field, (), "field is immutable");

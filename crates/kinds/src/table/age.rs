@@ -8,7 +8,8 @@ const MINUTE: i64 = 60;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 const YEAR: i64 = 365 * DAY;
-/// Most seconds by which a time may be in the future, because the clocks of two machines differ.
+/// Maximum number of seconds that a timestamp may be in the future because of clock skew between
+/// hosts.
 const SKEW_SECONDS_MAX: i64 = 2;
 
 /// A duration as Kubernetes prints ages: `119s`, `2m5s`, `179m`, `3h1m`, `47h`, `2d1h`, `8d`,

@@ -12,9 +12,9 @@ use super::{
 
 pub(crate) const JOB: [Column; 8] = [
     NAME,
-    Column::text("Status", "Whether it runs, waits, or how it ended."),
-    Column::text("Completions", "How many pods have succeeded, of how many."),
-    Column::text("Duration", "How long it has run, or ran."),
+    Column::text("Status", "Status of the Job."),
+    Column::text("Completions", "Number of succeeded pods out of the desired completions."),
+    Column::text("Duration", "Run time of the Job."),
     AGE,
     CONTAINERS,
     IMAGES,
@@ -22,11 +22,11 @@ pub(crate) const JOB: [Column; 8] = [
 ];
 pub(crate) const CRON_JOB: [Column; 10] = [
     NAME,
-    Column::text("Schedule", "When it starts Jobs."),
+    Column::text("Schedule", "Schedule in cron format."),
     Column::text("Timezone", "The time zone of the schedule."),
-    Column::flag("Suspend", "Whether it starts no Jobs for now."),
-    Column::number("Active", "How many of its Jobs run."),
-    Column::text("Last Schedule", "How long ago it last started a Job."),
+    Column::flag("Suspend", "Whether the CronJob is suspended."),
+    Column::number("Active", "Number of running Jobs."),
+    Column::text("Last Schedule", "Time since a Job was last scheduled."),
     AGE,
     CONTAINERS,
     IMAGES,

@@ -1,4 +1,4 @@
-//! Requests for certificates, and bundles of trusted certificates.
+//! Certificate requests and trust bundles.
 
 use k8s_openapi::api::certificates::v1::{
     CertificateSigningRequest, CertificateSigningRequestStatus, ClusterTrustBundle,
@@ -13,25 +13,25 @@ use super::{
     text::{NONE, labels, name, or_none},
 };
 
-const SIGNER: Column = Column::text("SignerName", "Who is to sign.");
+const SIGNER: Column = Column::text("SignerName", "Name of the requested signer.");
 pub(crate) const SIGNING_REQUEST: [Column; 6] = [
     NAME,
     AGE,
     SIGNER,
-    Column::text("Requestor", "Who asks."),
-    Column::text("RequestedDuration", "For how long the certificate is to hold."),
-    Column::text("Condition", "What became of the request."),
+    Column::text("Requestor", "User who created the request."),
+    Column::text("RequestedDuration", "Requested validity period of the certificate."),
+    Column::text("Condition", "Status of the request."),
 ];
 pub(crate) const TRUST_BUNDLE: [Column; 2] =
-    [NAME, Column::text("SignerName", "Whose certificates it trusts.")];
+    [NAME, Column::text("SignerName", "Signer associated with the trust bundle.")];
 pub(crate) const POD_REQUEST: [Column; 7] = [
     NAME,
-    Column::text("PodName", "The pod that asks."),
+    Column::text("PodName", "Pod that requests the certificate."),
     Column::text("ServiceAccountName", "The service account of the pod."),
     Column::text("NodeName", "The node of the pod."),
     SIGNER,
-    Column::text("State", "What became of the request."),
-    Column::text("UnverifiedUserAnnotations", "What the pod says to the signer."),
+    Column::text("State", "Status of the request."),
+    Column::text("UnverifiedUserAnnotations", "Annotations that the pod passes to the signer."),
 ];
 
 pub(crate) fn signing_request(object: &Object, now: Timestamp) -> Option<Vec<Value>> {

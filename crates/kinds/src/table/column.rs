@@ -10,7 +10,7 @@ pub struct Column {
     pub name: &'static str,
     /// The JSON type of its cells (`string`, `integer`, `boolean`), or `date`.
     pub type_: &'static str,
-    /// `name` for the column that holds the object's name, else empty.
+    /// `name` for the column that contains the object's name, otherwise empty.
     pub format: &'static str,
     /// The description of the column, in one sentence.
     pub description: &'static str,
@@ -19,12 +19,12 @@ pub struct Column {
 }
 
 impl Column {
-    /// A column of texts.
+    /// A string column.
     pub(crate) const fn text(name: &'static str, description: &'static str) -> Self {
         Self { name, type_: "string", format: "", description, priority: 0 }
     }
 
-    /// A column of whole numbers.
+    /// An integer column.
     pub(crate) const fn number(name: &'static str, description: &'static str) -> Self {
         Self { type_: "integer", ..Self::text(name, description) }
     }
@@ -51,20 +51,18 @@ impl Column {
 /// The name of the object.
 pub(crate) const NAME: Column = Column {
     format: "name",
-    ..Column::text("Name", "The object's name, unique for its kind within its namespace.")
+    ..Column::text("Name", "Name of the object, unique per kind within its namespace.")
 };
 
 /// The time since the creation of the object.
-pub(crate) const AGE: Column = Column::text("Age", "How long ago the object was created.");
+pub(crate) const AGE: Column = Column::text("Age", "Time since the object was created.");
 
 pub(crate) const CONTAINERS: Column =
-    Column::text("Containers", "The names of the containers of each pod.").wide();
+    Column::text("Containers", "Names of the containers in each pod.").wide();
 
-pub(crate) const IMAGES: Column =
-    Column::text("Images", "The images of the containers of each pod.").wide();
+pub(crate) const IMAGES: Column = Column::text("Images", "Container images of each pod.").wide();
 
-pub(crate) const SELECTOR: Column =
-    Column::text("Selector", "The labels by which the object finds its pods.").wide();
+pub(crate) const SELECTOR: Column = Column::text("Selector", "Label selector for the pods.").wide();
 
 /// The cells of an object; `None` when it does not decode as its kind.
 pub(crate) type Cells = fn(&Object, Timestamp) -> Option<Vec<Value>>;

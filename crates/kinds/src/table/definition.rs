@@ -10,13 +10,13 @@ use super::{Column, NAME, text::name};
 
 pub(crate) const DEFINITION: [Column; 8] = [
     NAME,
-    Column::text("Scope", "Whether its objects live in namespaces."),
-    Column::text("Versions", "The versions of the kind, and which of them is stored."),
+    Column::text("Scope", "Whether the resource is namespaced or cluster-scoped."),
+    Column::text("Versions", "Versions of the resource, including the storage version."),
     Column { type_: "date", ..Column::text("Created At", "When the object was created.") },
     Column::text("Group", "The group of the kind.").wide(),
     Column::text("Kind", "The kind.").wide(),
     Column::text("ShortNames", "Short names of the kind.").wide(),
-    Column::flag("Established", "Whether its objects are served.").wide(),
+    Column::flag("Established", "Whether the resource is served.").wide(),
 ];
 
 pub(crate) fn definition(object: &Object, _: Timestamp) -> Option<Vec<Value>> {

@@ -13,20 +13,20 @@ use super::{
 /// Classes and templates have no further columns.
 pub(crate) const DEVICE: [Column; 2] = [NAME, AGE];
 pub(crate) const RESOURCE_CLAIM: [Column; 3] =
-    [NAME, Column::text("State", "Whether it has its devices, and somebody uses them."), AGE];
+    [NAME, Column::text("State", "Whether the claim is allocated and in use."), AGE];
 pub(crate) const RESOURCE_SLICE: [Column; 5] = [
     NAME,
     Column::text("Node", "The node that has the devices."),
     Column::text("Driver", "The driver of the devices."),
-    Column::text("Pool", "The pool they belong to."),
+    Column::text("Pool", "Pool that the devices belong to."),
     AGE,
 ];
 pub(crate) const DEVICE_TAINT_RULE: [Column; 6] = [
     NAME,
     Column::text("Key", "The key of the taint."),
     Column::text("Value", "The value of the taint."),
-    Column::text("Effect", "What the taint does."),
-    Column::text("TimeAdded", "How long ago it was added."),
+    Column::text("Effect", "The effect of the taint."),
+    Column::text("TimeAdded", "Time since the taint was added."),
     AGE,
 ];
 

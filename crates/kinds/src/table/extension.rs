@@ -22,42 +22,42 @@ use super::{
     text::{NONE, name, or_none, selector},
 };
 
-const PARAM_KIND: Column = Column::text("ParamKind", "The kind of its parameters.");
+const PARAM_KIND: Column = Column::text("ParamKind", "Kind of the policy's parameter resource.");
 pub(crate) const WEBHOOKS: [Column; 3] =
-    [NAME, Column::number("Webhooks", "How many webhooks there are."), AGE];
+    [NAME, Column::number("Webhooks", "Number of webhooks."), AGE];
 pub(crate) const VALIDATING_POLICY: [Column; 4] =
-    [NAME, Column::number("Validations", "How many rules there are."), PARAM_KIND, AGE];
+    [NAME, Column::number("Validations", "Number of validations."), PARAM_KIND, AGE];
 pub(crate) const MUTATING_POLICY: [Column; 4] =
-    [NAME, Column::number("Mutations", "How many changes it makes."), PARAM_KIND, AGE];
+    [NAME, Column::number("Mutations", "Number of mutations."), PARAM_KIND, AGE];
 pub(crate) const POLICY_BINDING: [Column; 4] = [
     NAME,
-    Column::text("PolicyName", "The policy that is put into force."),
-    Column::text("ParamRef", "Its parameters."),
+    Column::text("PolicyName", "Name of the bound policy."),
+    Column::text("ParamRef", "Reference to the policy's parameters."),
     AGE,
 ];
 pub(crate) const API_SERVICE: [Column; 4] = [
     NAME,
-    Column::text("Service", "The Service that answers, or Local."),
-    Column::text("Available", "Whether it answers."),
+    Column::text("Service", "Service that serves the API, or Local."),
+    Column::text("Available", "Whether the API is available."),
     AGE,
 ];
 pub(crate) const RUNTIME_CLASS: [Column; 3] =
-    [NAME, Column::text("Handler", "What the node calls the runtime."), AGE];
+    [NAME, Column::text("Handler", "Name of the runtime handler on the node."), AGE];
 pub(crate) const FLOW_SCHEMA: [Column; 6] = [
     NAME,
-    Column::text("PriorityLevel", "The level of the requests it matches."),
-    Column::text("MatchingPrecedence", "Its place among all schemas, lower ones first."),
-    Column::text("DistinguisherMethod", "What makes two requests belong to two flows."),
+    Column::text("PriorityLevel", "Priority level of matching requests."),
+    Column::text("MatchingPrecedence", "Matching precedence; lower values match first."),
+    Column::text("DistinguisherMethod", "How requests are divided into flows."),
     AGE,
-    Column::text("MissingPL", "Whether the level does not exist."),
+    Column::text("MissingPL", "Whether the priority level is missing."),
 ];
 pub(crate) const PRIORITY_LEVEL: [Column; 7] = [
     NAME,
-    Column::text("Type", "Whether its requests are limited."),
-    Column::text("NominalConcurrencyShares", "Its share of what is served at a time."),
-    Column::text("Queues", "How many queues there are."),
-    Column::text("HandSize", "How many queues one flow may use."),
-    Column::text("QueueLengthLimit", "How many requests one queue holds."),
+    Column::text("Type", "Whether the priority level is limited or exempt."),
+    Column::text("NominalConcurrencyShares", "Share of the server's concurrency limit."),
+    Column::text("Queues", "Number of queues."),
+    Column::text("HandSize", "Number of queues that one flow can use."),
+    Column::text("QueueLengthLimit", "Maximum number of requests per queue."),
     AGE,
 ];
 

@@ -1,9 +1,9 @@
 //! The tables of `kubectl get`: the columns of each kind, and the cells of one object.
 //!
-//! In: a [`KindInfo`], an [`Object`] and the current time. Out: [`Column`]s and JSON cells in the
-//! same order, as Kubernetes' server prints them (the expected rows are in `tests/oracle/tables`).
-//! Called by the API for `as=Table`. Never here: reading other objects; a row only contains data of
-//! its own object.
+//! Input: a [`KindInfo`], an [`Object`] and the current time. Output: [`Column`]s and JSON cells in
+//! the same order, as the Kubernetes API server prints them (the expected rows are in
+//! `tests/oracle/tables`). Called by the API for `as=Table`. Not here: reading other objects; a
+//! row only contains data of its own object.
 
 mod age;
 mod batch;
@@ -121,8 +121,7 @@ pub fn cells(info: &KindInfo, api_version: &str, object: &Object, now: Timestamp
     })
 }
 
-/// The conditions of a row: a pod that has run to its end is `Completed`, so that kubectl can leave
-/// it out.
+/// The conditions of a row: a pod that has finished is `Completed`, so that kubectl can omit it.
 pub fn conditions(object: &Object) -> Vec<Value> {
     let phase = object.view::<Pod>().and_then(|p| p.status.as_ref()?.phase.as_deref());
     let (reason, message) = match phase {

@@ -17,26 +17,26 @@ pub(crate) const ENDPOINTS: [Column; 3] =
     [NAME, Column::text("Endpoints", "The addresses and ports that are ready."), AGE];
 pub(crate) const INGRESS: [Column; 6] = [
     NAME,
-    Column::text("Class", "The class, and so the controller, of the Ingress."),
-    Column::text("Hosts", "The hosts that it answers for."),
-    Column::text("Address", "Where it is reached."),
-    Column::text("Ports", "The ports of that address."),
+    Column::text("Class", "IngressClass, which determines the controller."),
+    Column::text("Hosts", "Hosts that the Ingress serves."),
+    Column::text("Address", "Address of the Ingress."),
+    Column::text("Ports", "Ports of the Ingress."),
     AGE,
 ];
 pub(crate) const INGRESS_CLASS: [Column; 4] = [
     NAME,
-    Column::text("Controller", "Who acts on Ingresses of this class."),
-    Column::text("Parameters", "The object with more settings."),
+    Column::text("Controller", "Controller that handles Ingresses of this class."),
+    Column::text("Parameters", "Object with additional configuration."),
     AGE,
 ];
 pub(crate) const NETWORK_POLICY: [Column; 3] =
-    [NAME, Column::text("Pod-Selector", "The labels of the pods it is for."), AGE];
+    [NAME, Column::text("Pod-Selector", "Selector for the pods that the policy applies to."), AGE];
 pub(crate) const IP_ADDRESS: [Column; 2] =
-    [NAME, Column::text("ParentRef", "The object that has the address.")];
+    [NAME, Column::text("ParentRef", "Object that the address is allocated to.")];
 pub(crate) const SERVICE_CIDR: [Column; 3] =
-    [NAME, Column::text("CIDRs", "The ranges that Services get their addresses from."), AGE];
+    [NAME, Column::text("CIDRs", "CIDRs from which Service IPs are allocated."), AGE];
 
-/// Most endpoints, and most hosts, that a row shows.
+/// Maximum number of endpoints or hosts that a row shows.
 const SHOWN_MAX: usize = 3;
 
 pub(crate) fn endpoints(object: &Object, now: Timestamp) -> Option<Vec<Value>> {

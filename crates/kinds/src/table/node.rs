@@ -12,15 +12,15 @@ use super::{
 
 pub(crate) const NODE: [Column; 10] = [
     NAME,
-    Column::text("Status", "Whether it is ready, and whether it takes new pods."),
-    Column::text("Roles", "The roles that its labels give it."),
+    Column::text("Status", "Whether the node is ready and schedulable."),
+    Column::text("Roles", "Roles of the node, from its labels."),
     AGE,
-    Column::text("Version", "The version of its agent."),
-    Column::text("Internal-IP", "Its address within the cluster.").wide(),
-    Column::text("External-IP", "Its address for the world.").wide(),
-    Column::text("OS-Image", "Its operating system.").wide(),
-    Column::text("Kernel-Version", "Its kernel.").wide(),
-    Column::text("Container-Runtime", "What runs its containers.").wide(),
+    Column::text("Version", "Agent version."),
+    Column::text("Internal-IP", "Internal IP address of the node.").wide(),
+    Column::text("External-IP", "External IP address of the node.").wide(),
+    Column::text("OS-Image", "Operating system of the node.").wide(),
+    Column::text("Kernel-Version", "Kernel version of the node.").wide(),
+    Column::text("Container-Runtime", "Container runtime of the node.").wide(),
 ];
 
 /// The labels with the roles of a node: in the key, and in the value.

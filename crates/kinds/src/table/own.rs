@@ -12,32 +12,32 @@ use crate::{Commit, CommitChanges, CommitState, Freeze, GitReference, GitSource}
 
 pub(crate) const COMMIT: [Column; 8] = [
     NAME,
-    Column::text("State", "How far the commit has come."),
-    Column::text("Subject", "The first line of its message."),
-    Column::text("Author", "Who wrote it."),
+    Column::text("State", "State of the commit."),
+    Column::text("Subject", "First line of the commit message."),
+    Column::text("Author", "Author of the commit."),
     AGE,
     Column::text("Changes", "Objects added, changed and pruned.").wide(),
-    Column::text("Source", "The GitSource it came from.").wide(),
-    Column::text("Message", "Why it is in this state.").wide(),
+    Column::text("Source", "GitSource of the commit.").wide(),
+    Column::text("Message", "Explanation of the state.").wide(),
 ];
 pub(crate) const GIT_SOURCE: [Column; 7] = [
     NAME,
     Column::text(
         "Ready",
-        "Whether the remote answers and, of other sources than main, the newest commit runs well.",
+        "Whether the remote is reachable and, for sources other than main, the latest commit is applied and healthy.",
     ),
-    Column::text("Reference", "The branch, tag or commit that is followed."),
-    Column::text("Admitted", "The newest commit that was admitted."),
-    Column::text("Last Commit", "How long ago the newest commit was first seen."),
+    Column::text("Reference", "Tracked branch, tag or commit."),
+    Column::text("Admitted", "Latest accepted commit."),
+    Column::text("Last Commit", "Time since the latest commit was first seen."),
     AGE,
-    Column::text("URL", "Where the repository is.").wide(),
+    Column::text("URL", "Repository URL.").wide(),
 ];
 
 pub(crate) const FREEZE: [Column; 5] = [
     NAME,
-    Column::text("Active", "Whether it holds commits now."),
-    Column::text("Until", "When it ends by itself."),
-    Column::text("Reason", "Why there is one."),
+    Column::text("Active", "Whether the freeze is currently blocking commits."),
+    Column::text("Until", "Time at which the freeze expires."),
+    Column::text("Reason", "Reason for the freeze."),
     AGE,
 ];
 

@@ -15,32 +15,32 @@ use super::{
 
 pub(crate) const COMPONENT_STATUS: [Column; 4] = [
     NAME,
-    Column::text("Status", "Healthy, or Unhealthy."),
-    Column::text("Message", "What it says of itself."),
-    Column::text("Error", "What is wrong with it."),
+    Column::text("Status", "Healthy or Unhealthy."),
+    Column::text("Message", "Message reported by the component."),
+    Column::text("Error", "Error reported by the component."),
 ];
-pub(crate) const CONFIG_MAP: [Column; 3] =
-    [NAME, Column::text("Data", "How many keys it holds."), AGE];
+pub(crate) const CONFIG_MAP: [Column; 3] = [NAME, Column::text("Data", "Number of keys."), AGE];
 pub(crate) const SECRET: [Column; 4] = [
     NAME,
-    Column::text("Type", "What kind of secret it is."),
-    Column::text("Data", "How many keys it holds."),
+    Column::text("Type", "Type of the Secret."),
+    Column::text("Data", "Number of keys."),
     AGE,
 ];
 pub(crate) const NAMESPACE: [Column; 3] =
     [NAME, Column::text("Status", "Active, or Terminating while its objects are deleted."), AGE];
 pub(crate) const SERVICE_ACCOUNT: [Column; 2] = [NAME, AGE];
-pub(crate) const LEASE: [Column; 3] = [NAME, Column::text("Holder", "Who holds it now."), AGE];
+pub(crate) const LEASE: [Column; 3] =
+    [NAME, Column::text("Holder", "Current holder of the lease."), AGE];
 pub(crate) const EVENT: [Column; 10] = [
-    Column::text("Last Seen", "How long ago it last happened."),
+    Column::text("Last Seen", "Time since the event last occurred."),
     Column::text("Type", "Normal or Warning."),
-    Column::text("Reason", "Why, in one word."),
-    Column::text("Object", "The object it is about."),
-    Column::text("Subobject", "The part of the object it is about.").wide(),
-    Column::text("Source", "The component, and the machine, that tells it.").wide(),
-    Column::text("Message", "What happened, in words."),
-    Column::text("First Seen", "How long ago it happened for the first time.").wide(),
-    Column::text("Count", "How often it happened.").wide(),
+    Column::text("Reason", "Short, machine-readable reason."),
+    Column::text("Object", "Object that the event is about."),
+    Column::text("Subobject", "Part of the object that the event is about.").wide(),
+    Column::text("Source", "Component and host that reported the event.").wide(),
+    Column::text("Message", "Human-readable description of the event."),
+    Column::text("First Seen", "Time since the event first occurred.").wide(),
+    Column::text("Count", "Number of times the event occurred.").wide(),
     Column { priority: 1, ..NAME },
 ];
 

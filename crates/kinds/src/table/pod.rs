@@ -1,4 +1,4 @@
-//! Pods: the word under STATUS names the state in which a pod is stuck.
+//! Pods: the STATUS column shows the state in which a pod is stuck.
 
 use k8s_openapi::api::core::v1::{
     Container, ContainerStateTerminated, ContainerStatus, Pod, PodStatus,
@@ -14,14 +14,14 @@ use super::{
 
 pub(crate) const POD: [Column; 9] = [
     NAME,
-    Column::text("Ready", "How many containers are ready, of how many."),
-    Column::text("Status", "Where the pod is, or where it is stuck."),
-    Column::text("Restarts", "How often containers were restarted, and how long ago."),
+    Column::text("Ready", "Number of ready containers out of the total."),
+    Column::text("Status", "Aggregate status of the pod and its containers."),
+    Column::text("Restarts", "Number of container restarts, and the time since the last one."),
     AGE,
-    Column::text("IP", "Its address.").wide(),
-    Column::text("Node", "The node it runs on.").wide(),
-    Column::text("Nominated Node", "The node that room is being made on for it.").wide(),
-    Column::text("Readiness Gates", "How many of its readiness gates are open.").wide(),
+    Column::text("IP", "IP address of the pod.").wide(),
+    Column::text("Node", "Node that the pod runs on.").wide(),
+    Column::text("Nominated Node", "Node on which pods are being preempted for this pod.").wide(),
+    Column::text("Readiness Gates", "Number of satisfied readiness gates.").wide(),
 ];
 
 pub(crate) fn pod(object: &Object, now: Timestamp) -> Option<Vec<Value>> {
@@ -147,7 +147,7 @@ fn init(sum: &mut Summary, inits: &[Container], status: &PodStatus) -> (bool, Re
     (false, of_sidecars)
 }
 
-/// The end of a container: the reason, the signal or the exit code.
+/// How a container terminated: the reason, the signal or the exit code.
 fn end(ended: &ContainerStateTerminated) -> String {
     match (ended.reason.as_deref().filter(|r| !r.is_empty()), ended.signal.unwrap_or(0)) {
         (Some(reason), _) => reason.to_owned(),
@@ -156,7 +156,7 @@ fn end(ended: &ContainerStateTerminated) -> String {
     }
 }
 
-/// Counts the containers; the first that waits or has ended decides the status.
+/// Counts the containers; the first that is waiting or terminated determines the status.
 fn main(sum: &mut Summary, status: &PodStatus) {
     let mut runs = false;
     for of in status.container_statuses.iter().flatten().rev() {

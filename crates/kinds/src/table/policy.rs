@@ -1,4 +1,4 @@
-//! Objects that decide the number of pods, the pods that must stay, and the priority of pods.
+//! Autoscalers, disruption budgets and priority classes.
 
 use k8s_openapi::api::{
     autoscaling::v2::{HorizontalPodAutoscaler, MetricSpec},
@@ -16,29 +16,32 @@ use super::{
 
 pub(crate) const AUTOSCALER: [Column; 7] = [
     NAME,
-    Column::text("Reference", "What it scales."),
-    Column::text("Targets", "What is measured, of what is aimed at."),
-    Column::text("MinPods", "The least number of pods."),
-    Column::text("MaxPods", "The greatest number of pods."),
-    Column::text("Replicas", "How many pods there are."),
+    Column::text("Reference", "Scale target."),
+    Column::text("Targets", "Current and target metric values."),
+    Column::text("MinPods", "Minimum number of replicas."),
+    Column::text("MaxPods", "Maximum number of replicas."),
+    Column::text("Replicas", "Current number of replicas."),
     AGE,
 ];
 pub(crate) const BUDGET: [Column; 5] = [
     NAME,
-    Column::text("Min Available", "How many pods must stay."),
-    Column::text("Max Unavailable", "How many pods may be away."),
-    Column::number("Allowed Disruptions", "How many pods may be evicted now."),
+    Column::text("Min Available", "Minimum number of pods that must be available."),
+    Column::text("Max Unavailable", "Maximum number of pods that can be unavailable."),
+    Column::number("Allowed Disruptions", "Number of pods that can currently be evicted."),
     AGE,
 ];
 pub(crate) const PRIORITY_CLASS: [Column; 5] = [
     NAME,
-    Column::number("Value", "The higher, the sooner its pods are placed."),
-    Column::flag("Global-Default", "Whether pods that name no class are of this one."),
+    Column::number("Value", "Priority value; pods with higher values are scheduled first."),
+    Column::flag(
+        "Global-Default",
+        "Whether this is the default for pods without a priority class.",
+    ),
     AGE,
-    Column::text("PreemptionPolicy", "Whether its pods drive out others."),
+    Column::text("PreemptionPolicy", "Whether pods of this class preempt other pods."),
 ];
 
-/// Most metrics that a row shows.
+/// Maximum number of metrics that a row shows.
 const METRICS_MAX: usize = 2;
 
 pub(crate) fn autoscaler(object: &Object, now: Timestamp) -> Option<Vec<Value>> {

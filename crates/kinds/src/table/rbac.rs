@@ -11,16 +11,16 @@ use super::{AGE, Column, NAME, age::age, text::name};
 
 pub(crate) const BINDING: [Column; 6] = [
     NAME,
-    Column::text("Role", "The role that is given."),
+    Column::text("Role", "Role that the binding grants."),
     AGE,
-    Column::text("Users", "The users who get it.").wide(),
-    Column::text("Groups", "The groups that get it.").wide(),
-    Column::text("ServiceAccounts", "The service accounts that get it.").wide(),
+    Column::text("Users", "Users in the binding.").wide(),
+    Column::text("Groups", "Groups in the binding.").wide(),
+    Column::text("ServiceAccounts", "Service accounts in the binding.").wide(),
 ];
 pub(crate) const RESOURCE_QUOTA: [Column; 4] = [
     NAME,
-    Column::text("Request", "What is used, of how much may be asked for."),
-    Column::text("Limit", "What is used, of how much may be the limit."),
+    Column::text("Request", "Usage and quota for requests."),
+    Column::text("Limit", "Usage and quota for limits."),
     AGE,
 ];
 

@@ -15,22 +15,22 @@ use super::{
 
 pub(crate) const SERVICE: [Column; 7] = [
     NAME,
-    Column::text("Type", "How it is reached."),
-    Column::text("Cluster-IP", "Its address within the cluster."),
-    Column::text("External-IP", "Its addresses for the world."),
-    Column::text("Port(s)", "Its ports, and the ports of the nodes."),
+    Column::text("Type", "Type of the Service."),
+    Column::text("Cluster-IP", "Cluster IP address of the Service."),
+    Column::text("External-IP", "External IP addresses of the Service."),
+    Column::text("Port(s)", "Ports and node ports of the Service."),
     AGE,
     SELECTOR,
 ];
 pub(crate) const ENDPOINT_SLICE: [Column; 5] = [
     NAME,
-    Column::text("AddressType", "What its addresses are."),
+    Column::text("AddressType", "Type of the addresses."),
     Column::text("Ports", "The ports that its endpoints serve."),
     Column::text("Endpoints", "The addresses of its endpoints."),
     AGE,
 ];
 
-/// Most ports, and most addresses, that a row of a slice shows.
+/// Maximum number of ports or addresses that the row of a slice shows.
 const SHOWN_MAX: usize = 3;
 
 pub(crate) fn service(object: &Object, now: Timestamp) -> Option<Vec<Value>> {
@@ -48,7 +48,7 @@ pub(crate) fn service(object: &Object, now: Timestamp) -> Option<Vec<Value>> {
     ])
 }
 
-/// `80/TCP`, or `80:30080/TCP` with the port of the nodes.
+/// `80/TCP`, or `80:30080/TCP` with a node port.
 fn port(port: &ServicePort) -> String {
     let protocol = port.protocol.as_deref().unwrap_or("TCP");
     match port.node_port.filter(|p| *p != 0) {

@@ -1,4 +1,4 @@
-//! Volumes, claims, classes and their drivers.
+//! PersistentVolumes, PVCs, classes and their drivers.
 
 use k8s_openapi::api::{
     core::v1::{PersistentVolume, PersistentVolumeClaim},
@@ -14,32 +14,32 @@ use super::{
     text::{joined, name},
 };
 
-const CAPACITY: Column = Column::text("Capacity", "How much it holds.");
+const CAPACITY: Column = Column::text("Capacity", "Storage capacity.");
 const ACCESS_MODES: Column =
-    Column::text("Access Modes", "How many nodes may read and write it at a time.");
-const STATUS: Column = Column::text("Status", "What became of it.");
+    Column::text("Access Modes", "Ways in which the volume can be mounted.");
+const STATUS: Column = Column::text("Status", "Current phase.");
 const CLASS: Column = Column::text("StorageClass", "Its StorageClass.");
 const ATTRIBUTES: Column =
-    Column::text("VolumeAttributesClass", "The class of its changeable attributes.");
+    Column::text("VolumeAttributesClass", "Class that defines the mutable volume attributes.");
 const MODE: Column =
     Column::text("VolumeMode", "Whether it is a file system or a block device.").wide();
 pub(crate) const PERSISTENT_VOLUME: [Column; 11] = [
     NAME,
     CAPACITY,
     ACCESS_MODES,
-    Column::text("Reclaim Policy", "What becomes of it after its claim is gone."),
+    Column::text("Reclaim Policy", "What happens to the volume after its PVC is deleted."),
     STATUS,
-    Column::text("Claim", "The claim that has it."),
+    Column::text("Claim", "PVC that the volume is bound to."),
     CLASS,
     ATTRIBUTES,
-    Column::text("Reason", "Why it is in this state."),
+    Column::text("Reason", "Reason for the status."),
     AGE,
     MODE,
 ];
 pub(crate) const PERSISTENT_VOLUME_CLAIM: [Column; 9] = [
     NAME,
     STATUS,
-    Column::text("Volume", "The volume it has."),
+    Column::text("Volume", "PersistentVolume that the PVC is bound to."),
     CAPACITY,
     ACCESS_MODES,
     CLASS,
@@ -49,39 +49,42 @@ pub(crate) const PERSISTENT_VOLUME_CLAIM: [Column; 9] = [
 ];
 pub(crate) const STORAGE_CLASS: [Column; 6] = [
     NAME,
-    Column::text("Provisioner", "Who makes the volumes."),
-    Column::text("ReclaimPolicy", "What becomes of a volume after its claim is gone."),
-    Column::text("VolumeBindingMode", "When a volume is made for a claim."),
-    Column::text("AllowVolumeExpansion", "Whether a volume can be made larger."),
+    Column::text("Provisioner", "Provisioner that creates the volumes."),
+    Column::text("ReclaimPolicy", "What happens to a volume after its PVC is deleted."),
+    Column::text("VolumeBindingMode", "When a volume is provisioned for a PVC."),
+    Column::text("AllowVolumeExpansion", "Whether volumes can be expanded."),
     AGE,
 ];
 pub(crate) const VOLUME_ATTRIBUTES_CLASS: [Column; 3] =
-    [NAME, Column::text("DriverName", "The driver that knows the attributes."), AGE];
+    [NAME, Column::text("DriverName", "Driver that the attributes apply to."), AGE];
 pub(crate) const CSI_DRIVER: [Column; 8] = [
     NAME,
     Column::flag("AttachRequired", "Whether volumes are attached before they are mounted."),
-    Column::flag("PodInfoOnMount", "Whether the driver is told about the pod."),
-    Column::flag("StorageCapacity", "Whether the driver tells how much room there is."),
-    Column::text("TokenRequests", "Whom the tokens are for that the driver gets."),
-    Column::flag("RequiresRepublish", "Whether the driver is called again and again."),
-    Column::text("Modes", "How long its volumes live."),
+    Column::flag("PodInfoOnMount", "Whether pod information is passed to the driver on mount."),
+    Column::flag("StorageCapacity", "Whether the driver reports storage capacity."),
+    Column::text("TokenRequests", "Audiences of the tokens that the driver receives."),
+    Column::flag(
+        "RequiresRepublish",
+        "Whether the driver is called periodically to republish volumes.",
+    ),
+    Column::text("Modes", "Supported volume lifecycle modes."),
     AGE,
 ];
 pub(crate) const CSI_NODE: [Column; 3] =
-    [NAME, Column::number("Drivers", "How many drivers the node has."), AGE];
+    [NAME, Column::number("Drivers", "Number of drivers on the node."), AGE];
 pub(crate) const VOLUME_ATTACHMENT: [Column; 6] = [
     NAME,
     Column { format: "name", ..Column::text("Attacher", "The driver that attaches it.") },
     Column::text("PV", "The volume."),
     Column::text("Node", "The node it is attached to."),
-    Column::flag("Attached", "Whether that is done."),
+    Column::flag("Attached", "Whether the volume is attached."),
     AGE,
 ];
 
 pub(crate) const MIGRATION: [Column; 3] = [
     Column { format: "", ..NAME },
-    Column::text("Resource", "The resource whose objects are written again."),
-    Column::text("Status", "How far it has come."),
+    Column::text("Resource", "Resource whose objects are migrated."),
+    Column::text("Status", "Status of the migration."),
 ];
 
 /// The cell of an absent class or mode.
@@ -104,7 +107,7 @@ fn or_unset(text: Option<&str>) -> Value {
     text.unwrap_or(UNSET).into()
 }
 
-/// The phase of a volume or a claim; `Terminating` while it is being deleted.
+/// The phase of a volume or a PVC; `Terminating` while it is being deleted.
 fn phase(object: &Object, phase: Option<&str>) -> Value {
     let deleted = object.meta().deletion_timestamp.is_some();
     if deleted { "Terminating".into() } else { phase.unwrap_or_default().into() }
@@ -135,7 +138,7 @@ pub(crate) fn persistent_volume(object: &Object, now: Timestamp) -> Option<Vec<V
 pub(crate) fn persistent_volume_claim(object: &Object, now: Timestamp) -> Option<Vec<Value>> {
     let claim: &PersistentVolumeClaim = object.view()?;
     let spec = claim.spec.clone().unwrap_or_default();
-    // A claim without a volume has no known capacity.
+    // An unbound PVC has no known capacity.
     let volume = spec.volume_name.filter(|v| !v.is_empty());
     let status = claim.status.clone().unwrap_or_default();
     let bound = volume.is_some().then_some(&status);

@@ -1,4 +1,4 @@
-//! Texts that several tables share.
+//! Formatting helpers that several tables share.
 
 use k8s_openapi::{
     api::core::v1::{Container, PodTemplateSpec},
@@ -15,13 +15,13 @@ pub(super) fn name(object: &Object) -> Value {
     object.meta().name.as_deref().unwrap_or_default().into()
 }
 
-/// Texts separated by commas; `<none>` when there are none.
+/// Comma-separated strings; `<none>` if there are none.
 pub(super) fn joined<T: AsRef<str>>(texts: &[T]) -> String {
     let texts: Vec<&str> = texts.iter().map(AsRef::as_ref).collect();
     if texts.is_empty() { NONE.to_owned() } else { texts.join(",") }
 }
 
-/// The first `most` texts, separated by `between`, and the number of further texts.
+/// The first `most` strings, separated by `between`, and the number of remaining ones.
 pub(super) fn first(texts: &[String], most: usize, between: &str) -> String {
     let (shown, more) = texts.split_at(texts.len().min(most));
     let shown = shown.join(between);
@@ -71,7 +71,7 @@ pub(super) fn template(template: Option<&PodTemplateSpec>) -> [Value; 2] {
     [list(|c| &c.name), list(|c| c.image.as_deref().unwrap_or_default())]
 }
 
-/// A number or a share, in its original form.
+/// A number or a percentage, in its original form.
 pub(super) fn share(share: &IntOrString) -> String {
     match share {
         IntOrString::Int(number) => number.to_string(),

@@ -13,14 +13,14 @@ use super::{
     text::{NONE, labels, name, selector, template},
 };
 
-const DESIRED: Column = Column::number("Desired", "How many pods there should be.");
-const CURRENT: Column = Column::number("Current", "How many pods there are.");
-const READY: Column = Column::number("Ready", "How many pods are ready.");
+const DESIRED: Column = Column::number("Desired", "Desired number of pods.");
+const CURRENT: Column = Column::number("Current", "Current number of pods.");
+const READY: Column = Column::number("Ready", "Number of ready pods.");
 pub(crate) const DEPLOYMENT: [Column; 8] = [
     NAME,
-    Column::text("Ready", "How many pods are ready, of how many."),
-    Column::text("Up-to-date", "How many pods have the newest template."),
-    Column::text("Available", "How many pods have been ready for long enough."),
+    Column::text("Ready", "Number of ready pods out of the desired number."),
+    Column::text("Up-to-date", "Number of pods with the latest template."),
+    Column::text("Available", "Number of pods that have been ready for at least minReadySeconds."),
     AGE,
     CONTAINERS,
     IMAGES,
@@ -28,16 +28,24 @@ pub(crate) const DEPLOYMENT: [Column; 8] = [
 ];
 pub(crate) const REPLICA_SET: [Column; 8] =
     [NAME, DESIRED, CURRENT, READY, AGE, CONTAINERS, IMAGES, SELECTOR];
-pub(crate) const STATEFUL_SET: [Column; 5] =
-    [NAME, Column::text("Ready", "How many pods are ready, of how many."), AGE, CONTAINERS, IMAGES];
+pub(crate) const STATEFUL_SET: [Column; 5] = [
+    NAME,
+    Column::text("Ready", "Number of ready pods out of the desired number."),
+    AGE,
+    CONTAINERS,
+    IMAGES,
+];
 pub(crate) const DAEMON_SET: [Column; 11] = [
     NAME,
     DESIRED,
     CURRENT,
     READY,
-    Column::number("Up-to-date", "How many pods have the newest template."),
-    Column::number("Available", "How many pods have been ready for long enough."),
-    Column::text("Node Selector", "The nodes it runs on, by their labels."),
+    Column::number("Up-to-date", "Number of pods with the latest template."),
+    Column::number(
+        "Available",
+        "Number of pods that have been ready for at least minReadySeconds.",
+    ),
+    Column::text("Node Selector", "Label selector for the nodes that run the pods."),
     AGE,
     CONTAINERS,
     IMAGES,
@@ -45,8 +53,8 @@ pub(crate) const DAEMON_SET: [Column; 11] = [
 ];
 pub(crate) const CONTROLLER_REVISION: [Column; 4] = [
     NAME,
-    Column::text("Controller", "The object whose past this is."),
-    Column::text("Revision", "Its number in the row of revisions."),
+    Column::text("Controller", "Object that owns this revision."),
+    Column::text("Revision", "Revision number."),
     AGE,
 ];
 pub(crate) const POD_TEMPLATE: [Column; 4] = [

@@ -1,4 +1,4 @@
-//! Sums of the resources that containers ask for.
+//! Sums of the resources that containers request.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -21,7 +21,7 @@ const BINARY: [(&str, u32); 6] =
     [("Ei", 60), ("Pi", 50), ("Ti", 40), ("Gi", 30), ("Mi", 20), ("Ki", 10)];
 
 impl Amount {
-    /// Reads a text or a number; any other value is zero.
+    /// Reads a string or a number; any other value is zero.
     pub fn read(value: &Value) -> Self {
         let text = match value {
             Value::String(text) => text.clone(),
@@ -86,10 +86,11 @@ pub fn containers<'a>(spec: &'a Value, list: &str) -> impl Iterator<Item = &'a V
     spec[list].as_array().into_iter().flatten()
 }
 
-/// What a pod asks for: `which` is `requests` or `limits`. Containers run together, init containers
-/// one after the other before them (but for those that go on), so the larger of both counts
-/// (kubernetes.io/docs/concepts/workloads/pods/init-containers, resource sharing). The request of
-/// the whole pod replaces the sum; where neither is set, the limit of the pod is its request.
+/// The effective resources of a pod; `which` is `requests` or `limits`. Containers run
+/// concurrently, and init containers run sequentially before them (except sidecars), so the larger
+/// of the two applies (kubernetes.io/docs/concepts/workloads/pods/init-containers, resource
+/// sharing). A pod-level request replaces the sum; if neither is set, the pod-level limit is used
+/// as the request.
 pub fn of_pod(spec: &Value, which: &str) -> Amounts {
     let of = |container: &Value| read(&container["resources"][which]);
     let (mut together, mut lasting, mut peak) = (Amounts::new(), Amounts::new(), Amounts::new());

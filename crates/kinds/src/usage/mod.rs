@@ -1,9 +1,9 @@
-//! The usage of objects: the amounts that containers ask for, and the part that a ResourceQuota
+//! The usage of objects: the amounts that containers request, and the part that a ResourceQuota
 //! counts (kubernetes.io/docs/concepts/policy/resource-quotas).
 //!
-//! Objects and a quota's spec come in, [`Amounts`] go out. Called by admission, which refuses
-//! objects that exceed a quota, and by the controller that keeps a quota's status. Never reads
-//! State: the caller gives the objects.
+//! Input: objects and a quota's spec. Output: [`Amounts`]. Called by admission, which rejects
+//! objects that exceed a quota, and by the controller that maintains a quota's status. Never reads
+//! State: the caller provides the objects.
 
 mod amounts;
 mod names;
@@ -48,8 +48,8 @@ pub fn used<'a>(
     used
 }
 
-/// The usage of a quota by one stored object: none when the object is out of scope, has ended, or
-/// only shows a part of mainstay.
+/// The usage of a quota by one stored object: none if the object is out of scope, has terminated,
+/// or only represents a mainstay component.
 pub fn share(kinds: &Kinds, spec: &ResourceQuotaSpec, hard: &Amounts, object: &Object) -> Amounts {
     if is_part_pod(object) {
         return Amounts::new();
@@ -134,7 +134,7 @@ fn of_service(spec: &Value) -> Amounts {
     ])
 }
 
-/// Whether an object is a pod that has ended, which uses nothing.
+/// Whether an object is a terminated pod, which uses no resources.
 fn is_over(value: &Value) -> bool {
     value["kind"] == "Pod"
         && matches!(value["status"]["phase"].as_str(), Some("Succeeded" | "Failed"))

@@ -14,7 +14,7 @@ pub(super) const BARE: [&str; 7] = [
 /// The names for counts of certain Services.
 pub(super) const OF_SERVICES: [&str; 2] = ["services.loadbalancers", "services.nodeports"];
 
-/// The counted resource of a claim.
+/// The counted resource of a PVC.
 pub(super) const STORAGE: &str = "requests.storage";
 
 /// The counted resources of a pod: alone, with `requests.…` and with `limits.…`.

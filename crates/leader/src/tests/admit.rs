@@ -1,4 +1,4 @@
-//! A commit on its way into State, while others write.
+//! Applying a commit to State while other clients write.
 
 use delivery::intake::Candidate;
 use model::{Object, RequestId};
@@ -41,7 +41,7 @@ fn large_commit() -> Candidate {
     }
 }
 
-/// Admits the commit, while a program changes the Deployment after each of the first entries.
+/// Applies the commit, while a client changes the Deployment after each of the first entries.
 /// Returns the number of entries.
 fn admit(cluster: &mut Cluster, changes: u128) -> Result<u128, Refusal> {
     let mut commit_sync = CommitSync::new(cluster.state.view(), large_commit(), Vec::new());

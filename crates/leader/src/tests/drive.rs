@@ -22,7 +22,7 @@ pub(super) fn n1() -> NodeName {
     NodeName::new("n1")
 }
 
-/// Lets the controllers work until they rest.
+/// Runs the controllers until they are idle.
 pub(super) fn settle(driver: &mut Driver, cluster: &mut Cluster, agents: &Agents, clocks: Clocks) {
     for round in 0..20 {
         let view = cluster.state.view().clone();
@@ -52,8 +52,7 @@ fn is_ready(cluster: &Cluster) -> bool {
     ready.status == "True"
 }
 
-/// Must not happen: somebody sets a clock, and nodes lose their pods, or a node that dies then is
-/// noticed an hour later.
+/// A clock step must not make nodes lose their pods, or delay noticing a dead node by an hour.
 #[test]
 fn node_heartbeat_timeout_uses_the_monotonic_clock() {
     let hour = 3600;
@@ -69,12 +68,12 @@ fn node_heartbeat_timeout_uses_the_monotonic_clock() {
     }
 }
 
-/// A new leader has heard nobody yet.
+/// No node has contacted a new leader yet.
 #[test]
 fn a_node_has_its_full_time_to_contact_a_new_leader() {
     let mut cluster = Cluster::empty();
     let mut agents = Agents::default();
-    // This server has led before, and heard the node then.
+    // This server was the leader before, and had contact with the node then.
     agents.begin(&n1(), Duration::from_secs(1));
     let mut driver = Driver::new(Default::default(), clocks(1000, 1000), Default::default());
     settle(&mut driver, &mut cluster, &agents, clocks(1049, 1049));
@@ -118,7 +117,7 @@ fn an_oversized_command_fails_only_its_object_until_the_object_is_fixed() {
     }
     let condition = failure(&cluster).unwrap();
     assert_eq!(condition["reason"], "TooLarge");
-    assert!(condition["message"].as_str().unwrap().contains("the limit is 1024 KiB"));
+    assert!(condition["message"].as_str().unwrap().contains("exceeds the limit of 1024 KiB"));
     let view = cluster.state.view();
     let events = view.list::<Event>(None).filter(|(_, e)| e.reason.as_deref() == Some("TooLarge"));
     assert_eq!(events.map(|(_, event)| event.count).collect::<Vec<_>>(), [Some(1)]);

@@ -1,4 +1,4 @@
-//! Each part of the leader's work, asked at certain times.
+//! Each part of the leader's work, polled at specific times.
 #![allow(clippy::unwrap_used, reason = "a test ends there")]
 
 mod admit;
@@ -33,7 +33,7 @@ fn name(work: Option<PublishWork>) -> &'static str {
     }
 }
 
-/// A cluster that runs its first commit, whose note is due.
+/// A cluster that has applied its first commit, whose note is due.
 fn noted() -> Cluster {
     let mut cluster = Cluster::web();
     cluster.run(Command::Enqueue(OutboxItem::Note(CommitName::new("main", &first()))));
@@ -96,7 +96,7 @@ fn failed_status_push_is_retried_after_a_backoff() {
     assert_eq!(name(publisher.next(view, at(2))), "show");
 }
 
-/// A cluster whose running commit is unpushed, with these further fields.
+/// A cluster whose applied commit is unpushed, with these additional fields.
 fn with_unpushed(commit: &serde_json::Value, is_rejected: bool) -> Cluster {
     let mut cluster = Cluster::web();
     let unpushed = json!({ "base": SECOND, "commits": [commit], "rejected": is_rejected });
@@ -155,7 +155,7 @@ fn source_is_polled_periodically_and_after_a_hint() {
     assert_eq!([31, 31].map(|seconds| looks(&mut poller, seconds)), [true, false]);
 }
 
-/// A reason in State must neither wait for the next regular look nor keep the leader busy.
+/// A trigger in State must neither wait for the next regular poll nor keep the leader busy.
 #[test]
 fn commit_is_reevaluated_as_soon_as_its_freeze_expires() {
     let mut cluster = Cluster::web();
@@ -237,6 +237,6 @@ fn a_write_gives_up_on_a_branch_that_keeps_moving() {
     };
     assert_eq!(
         (pushes, failure),
-        (10, CommitFailure::not_now("the branch keeps moving: try again"))
+        (10, CommitFailure::not_now("the branch keeps being updated by other pushes; try again"))
     );
 }

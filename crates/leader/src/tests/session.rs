@@ -26,8 +26,8 @@ fn hello(cluster: &str) -> Hello {
     }
 }
 
-/// Must not happen: an agent gets an assignment without its survivors before the controllers have
-/// seen them, and removes them.
+/// An agent must not receive an assignment without its survivors, and so remove them, before the
+/// controllers have seen them.
 #[test]
 fn agent_with_surviving_pods_gets_no_assignment_until_adoption_is_decided() {
     let (mut cluster, mut agents) = (Cluster::web(), Agents::default());
@@ -36,14 +36,21 @@ fn agent_with_surviving_pods_gets_no_assignment_until_adoption_is_decided() {
     agents.begin(&n1(), Duration::ZERO);
     let now = clocks(1, 1).now;
     let mut session = Session::new(&hello("lost"), cluster.state.view(), 120);
-    assert!(session.is_asked() && session.next(cluster.state.view(), &agents, now).is_none());
+    assert!(
+        session.needs_survivor_report()
+            && session.next(cluster.state.view(), &agents, now).is_none()
+    );
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod",
         "metadata": { "name": "old", "namespace": "default", "uid": "u" }, "spec": {},
     });
     let status = serde_json::from_value(json!({ "phase": "Running" })).unwrap();
     let survivor = Survivor { pod: Object::from_value(&pod).unwrap(), status: Box::new(status) };
-    assert!(agents.hear(&n1(), &ToServer::Survivors(vec![survivor]), Duration::from_secs(1)));
+    assert!(agents.record_message(
+        &n1(),
+        &ToServer::Survivors(vec![survivor]),
+        Duration::from_secs(1)
+    ));
     assert!(driver.has_news(&agents));
     assert!(!driver.rested(cluster.state.view(), &mut agents), "it has not seen the survivor");
     assert!(session.next(cluster.state.view(), &agents, now).is_none());
@@ -95,8 +102,8 @@ fn hello_from_a_zone() -> Hello {
     Hello { labels: [("zone".to_owned(), "a".to_owned())].into(), ..hello("test") }
 }
 
-/// Must not happen: a user deletes a node while a report of its agent is on the way to the log, and
-/// the report creates the node again.
+/// If a user deletes a node while a report from its agent is on its way to the Raft log, the report
+/// must not recreate the node.
 #[test]
 fn a_report_that_is_applied_after_the_deletion_of_its_node_is_refused() {
     let view = Cluster::empty().state.view().clone();

@@ -76,7 +76,7 @@ impl Server {
         Self { node, address, runtime: Some(runtime) }
     }
 
-    /// Ends without a message to the others, as a killed process does.
+    /// Stops without notifying the others, like a killed process.
     pub(super) fn kill(mut self) {
         self.runtime.take().unwrap().shutdown_background();
     }
@@ -163,7 +163,7 @@ async fn acknowledged_writes_survive_leader_failover() {
     for n in 0..50 {
         servers[0].put(&format!("key{n}"), &n.to_string()).await.unwrap();
     }
-    // Followers name the leader, and can read the latest write.
+    // Followers report the leader, and can read the latest write.
     let error = servers[1].put("a", "b").await.unwrap_err();
     let ProposeError::NotLeader { leader: Some(leader) } = error else { panic!("{error}") };
     assert_eq!((leader.id, &leader.address), (servers[0].node.id(), &servers[0].address));
@@ -209,7 +209,8 @@ async fn the_read_lease_follows_the_shortest_election_timeout() {
     assert_eq!(leader.node.lease(voters), Duration::from_millis(300));
 }
 
-/// A restarted server does not know when it last answered the leader, whose lease may be running.
+/// A restarted server does not know when it last acknowledged the leader, whose lease may still be
+/// valid.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_server_answers_no_vote_until_every_lease_has_ended() {
     use super::super::{
@@ -295,8 +296,8 @@ async fn a_new_server_joins_by_snapshot_after_the_log_was_purged() {
     same(&[first, second, third]).await;
 }
 
-/// What must not happen: the new server answers for the lost one, whose votes it does not know, or
-/// both are members.
+/// The new server must not respond on behalf of the lost one, whose votes it does not know, and
+/// they must not both be members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_server_replaces_the_member_that_had_its_address() {
     let dirs = dirs();
@@ -325,8 +326,8 @@ async fn new_server_replaces_the_member_that_had_its_address() {
     same(&servers).await;
 }
 
-/// What must not happen: an idle follower that answers counts as silent, or a silent one as
-/// answering.
+/// An idle follower that responds must not be reported as unreachable, nor an unreachable one as
+/// responding.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_tracks_which_followers_respond() {
     let dirs = dirs();
@@ -352,7 +353,7 @@ async fn leader_tracks_which_followers_respond() {
 async fn step_down_transfers_leadership() {
     let dirs = dirs();
     let servers = three(&dirs).await;
-    // The leader passes the lead only to a server that has all entries.
+    // The leader transfers leadership only to a server that has all entries.
     let index = servers[0].node.read_barrier().await.unwrap();
     for server in &servers {
         server.applied(index).await;
@@ -400,8 +401,7 @@ async fn single_server_recovers_all_entries_after_restart() {
     println!("restarted and read back after {:?}", started.elapsed());
 }
 
-/// What must not happen: a server that often starts never writes a snapshot, and each start takes
-/// longer.
+/// A server that restarts often must still write snapshots, or each start would take longer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entries_from_before_a_restart_count_toward_the_snapshot_threshold() {
     let dir = tempfile::tempdir().unwrap();

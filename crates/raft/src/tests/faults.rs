@@ -1,4 +1,4 @@
-//! Disks that are full, broken, or damaged.
+//! Disks that are full, broken or corrupt.
 
 use std::{
     path::{Path, PathBuf},
@@ -120,8 +120,8 @@ async fn server_with_a_corrupt_log_does_not_vote_until_repaired() {
     let first_address = first.address.clone();
     first.kill();
 
-    // Of three servers one is down and one is damaged: the intact one must not be elected, as the
-    // damaged one does not know its earlier votes.
+    // Of three servers one is down and one is corrupt: the intact one must not be elected, as the
+    // corrupt one does not know its earlier votes.
     damage(dirs[2].path(), 20);
     let third = Server::start(dirs[2].path(), &address).await;
     // Not necessarily up to `index`: a follower may apply an entry before its own disk has it.
@@ -134,7 +134,7 @@ async fn server_with_a_corrupt_log_does_not_vote_until_repaired() {
     assert!(timeout(Duration::from_secs(6), elected).await.is_err(), "elected by a damaged vote");
     assert!(!third.node.is_leader());
 
-    // With the third server there is a leader again, which repairs the damaged server.
+    // With the third server there is a leader again, which repairs the corrupt server.
     let first = Server::start(dirs[0].path(), &first_address).await;
     let servers = [first, second, third];
     let elected = |role: &Role| role.term > term && role.leader.is_some();
@@ -186,12 +186,12 @@ async fn single_server_with_a_corrupt_log_fails_with_a_recovery_hint() {
     damage(dir.path(), 5);
     let start = RaftNode::start(config(dir.path(), "host:1"), Ledger::default(), Arc::new(TcpDial));
     let Err(Error::Damaged { what, hint }) = start.await else { panic!("it went on") };
-    assert!(what.contains("segment 1 is damaged at byte"), "{what}");
+    assert!(what.contains("segment 1 is corrupt at byte"), "{what}");
     assert!(hint.contains("backup"), "{hint}");
 }
 
-/// What must not happen: a server that skips entries which others have applied, and removes them
-/// from all servers once it leads.
+/// A server must not skip entries that others have applied, or it would remove them from all
+/// servers once it becomes leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn older_server_stops_at_an_entry_from_a_newer_release_without_losing_it() {
     let dirs = dirs();
@@ -237,7 +237,7 @@ async fn leader_with_a_full_disk_steps_down() {
     let large = "v".repeat(500 << 10);
     let full = servers[0].node.id();
     let mut n = 0;
-    // The other servers have all acknowledged entries, and no write is refused for good.
+    // The other servers have all acknowledged entries, and no write is permanently rejected.
     while servers[0].node.is_leader() {
         n += 1;
         assert!(n < 20, "two segments of 2 MiB hold fewer");
@@ -268,8 +268,7 @@ async fn leader_with_a_full_disk_steps_down() {
     same(&servers).await;
 }
 
-/// What must not happen: the lead goes to and fro between slow servers, or back to the one that was
-/// slow a moment ago.
+/// Leadership must not flap between slow servers, or return to one that was recently slow.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_with_a_slow_disk_transfers_leadership_to_a_fast_one() {
     let (dirs, disks) = (dirs(), [(); 3].map(|()| Arc::new(FailingDisk::default())));
@@ -295,13 +294,13 @@ async fn leader_with_a_slow_disk_transfers_leadership_to_a_fast_one() {
         }
     };
     timeout(PATIENCE, slow).await.unwrap();
-    // More than one look of the leader at its disk.
+    // Long enough for the leader to check its disk more than once.
     for _ in 0..8 {
         put(0).await.unwrap();
     }
     assert!(servers[0].node.is_leader() && servers[0].node.metrics().term == term);
 
-    // A server that starts anew has a quick disk, as far as it knows.
+    // A restarted server assumes that its disk is fast.
     disks.iter().for_each(|disk| disk.slow_ms.store(0, Ordering::SeqCst));
     let second = servers.remove(1);
     let (id, address) = (second.node.id(), second.address.clone());

@@ -1,4 +1,4 @@
-//! What is on the disk is encrypted, whatever the key was and whoever wrote it.
+//! Data on disk is encrypted, whichever key or release it was first written with.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use super::{
 /// A value that stands out among the bytes of a file.
 const SECRET: &str = "swordfish-swordfish";
 
-/// The files below a folder in which a text stands in plain.
+/// The files under a directory that contain a text unencrypted.
 fn plain(dir: &Path, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).unwrap() {
@@ -107,7 +107,7 @@ async fn log_key_rotates_without_downtime() {
     }
 }
 
-/// What must not happen: a server without its key begins anew, or calls its log damaged.
+/// A server without its key must not start from scratch, or report its log as corrupt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_without_its_key_fails_to_open_and_is_not_modified() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
 //! The log alone: openraft's own test suite, and the content of a reopened log after every kind of
-//! damage.
+//! corruption.
 
 use std::{
     collections::BTreeSet,
@@ -195,8 +195,8 @@ async fn flipped_byte_never_causes_silent_data_loss() {
                 Ok(mut log) => {
                     let found = indexes(&mut log).await;
                     if in_last {
-                        // The damaged record only has the commit index, and no entry follows it:
-                        // all entries stay.
+                        // The corrupt record only has the commit index, and no entry follows it:
+                        // all entries are kept.
                         assert_eq!(found, [0, 1, 2, 3, 4], "byte {at}");
                         assert_eq!(log.healing(), None, "byte {at}");
                     } else {
@@ -275,7 +275,7 @@ async fn segments_survive_truncation_purge_and_a_restart() {
     assert!(std::fs::read_dir(dir.path()).unwrap().count() < before, "whole segments are gone");
     assert_eq!(indexes(&mut log).await, (31..80).collect::<Vec<_>>());
     log.close();
-    // Without a snapshot that covers the purged entries, the log is damaged.
+    // Without a snapshot that covers the purged entries, the log is corrupt.
     let log = open(dir.path(), false).unwrap();
     assert_eq!(log.healing(), Some(79));
     log.close();
@@ -294,7 +294,7 @@ async fn a_missing_or_short_segment_is_refused() {
     let bytes = std::fs::read(&last).unwrap();
     std::fs::write(&last, &bytes[..2000]).unwrap();
     let error = open(dir.path(), false).err().unwrap().to_string();
-    assert!(error.contains("segment 5 is cut short"), "{error}");
+    assert!(error.contains("segment 5 is truncated"), "{error}");
     std::fs::write(&last, &bytes).unwrap();
     std::fs::remove_file(dir.path().join(format!("{:016x}.wal", 3))).unwrap();
     let error = open(dir.path(), false).err().unwrap().to_string();
@@ -333,18 +333,18 @@ async fn corrupt_vote_slot_never_reverts_to_an_older_vote() {
     bytes[4096 + 20] ^= 1;
     std::fs::write(&path, &bytes).unwrap();
     let error = open(dir.path(), false).err().unwrap().to_string();
-    assert!(error.contains("join again") && error.contains("server remove"), "{error}");
+    assert!(error.contains("rejoin it") && error.contains("server remove"), "{error}");
 }
 
-/// Must not happen: an operator removes the folder of a server as damaged, although an older
-/// program was started by mistake.
+/// Starting an older binary by mistake must not lead an operator to delete a server's directory as
+/// corrupt.
 #[tokio::test]
 async fn files_from_a_newer_release_are_not_reported_as_corrupt() {
     let newer = |dir: &Path, what: &str| {
         let error = open(dir, false).err().unwrap();
         assert!(matches!(error, Error::Newer(_)), "{error}");
         let text = error.to_string();
-        assert!(text.contains(what) && text.contains("update this server"), "{text}");
+        assert!(text.contains(what) && text.contains("upgrade this server"), "{text}");
     };
     let dir = tempfile::tempdir().unwrap();
     sample(dir.path(), &[1], true).await;
@@ -384,7 +384,7 @@ async fn files_from_a_newer_release_are_not_reported_as_corrupt() {
     assert!(matches!(error, Error::Newer(_)), "{error}");
 }
 
-/// Every release reads these forms, older ones too.
+/// Every release can read these formats, including older ones.
 #[test]
 fn persisted_vote_membership_and_metadata_formats_are_stable() {
     use crate::stored::{Storable, from_json, to_json};
@@ -408,7 +408,7 @@ fn persisted_vote_membership_and_metadata_formats_are_stable() {
     assert_eq!(json(&meta), known);
     let later = known.replacen('{', r#"{"version":2,"#, 1);
     let error = from_json::<SnapshotMeta>(later.as_bytes()).unwrap_err();
-    assert!(error.to_string().contains("newer mainstay"), "{error}");
+    assert!(error.to_string().contains("newer version of mainstay"), "{error}");
 }
 
 #[tokio::test]
@@ -424,8 +424,8 @@ async fn an_idle_log_does_not_touch_the_disk() {
     log.close();
 }
 
-/// What must not happen: the last of three servers has an acknowledged write on its disk, and the
-/// cluster that goes on from there does not.
+/// An acknowledged write on the disk of the last of three servers must be present in the cluster
+/// recovered from it.
 #[tokio::test]
 async fn salvage_recovers_all_entries_of_the_last_server_including_uncommitted() {
     let dir = tempfile::tempdir().unwrap();
@@ -437,7 +437,7 @@ async fn salvage_recovers_all_entries_of_the_last_server_including_uncommitted()
     let keys: Vec<&str> = found.values.keys().map(String::as_str).collect();
     assert_eq!(keys, ["key1", "key2", "key3", "key4"], "a majority is known for two of them");
 
-    // A snapshot with the first entries stands for them.
+    // A snapshot replaces the first entries.
     let snapshots = open_snapshots(&dir.path().join("snapshots")).unwrap();
     let mut first = Ledger::default();
     first.apply(1, 1, b"key1=of the snapshot").unwrap();

@@ -27,9 +27,9 @@ fn own_file<'a>(site: &Site<'a>, change: &Change<'_>) -> Vec<Candidate<'a>> {
     }
     let (kinds, delta) = (site.repository.kinds, change.delta);
     let made = || {
-        let (mut tree, spot) = (site.tree(), site.spot()?);
-        tree.edit(&spot.file, spot.document, |document| {
-            let value = spot.of(document)?;
+        let (mut tree, object_position) = (site.tree(), site.object_position()?);
+        tree.edit(&object_position.file, object_position.document, |document| {
+            let value = object_position.of(document)?;
             if site.trail.is_some() && !delta.finds_all(Some(value)) {
                 return None;
             }

@@ -17,8 +17,8 @@ const IDENTITIES: [&str; 10] = [
     "uid",
 ];
 
-/// Most pairs of items that are compared to find the common items of two lists: about 10 ms. In
-/// longer lists, only the items of the common beginning count as unchanged.
+/// Maximum number of pairs of items that are compared to find the common items of two lists: about
+/// 10 ms. In longer lists, only the items of the common beginning count as unchanged.
 const COMPARED_MAX: usize = 1_000_000;
 
 /// The change from one value to another.
@@ -163,7 +163,7 @@ impl Delta {
     }
 
     /// The changed fields that another writer has changed in the meantime: `base` is the value for
-    /// which this change was made, `now` the present value.
+    /// which this change was made, `now` the current value.
     pub fn conflicts(&self, base: Option<&Value>, now: Option<&Value>) -> Vec<String> {
         let mut found = Vec::new();
         self.compare("", base, now, &mut found);
@@ -198,7 +198,7 @@ impl Delta {
         }
     }
 
-    /// The changed fields, for people: `spec.replicas`.
+    /// The changed fields, in human-readable form: `spec.replicas`.
     pub fn fields(&self) -> Vec<String> {
         let mut found = Vec::new();
         self.name("", &mut found);

@@ -64,7 +64,7 @@ impl<'t> DocumentText<'t> {
 
 /// The position of an object in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Spot {
+pub(super) struct ObjectPosition {
     pub(super) file: String,
     /// The number of the document.
     pub(super) document: usize,
@@ -72,7 +72,7 @@ pub(super) struct Spot {
     pub(super) list_path: Vec<usize>,
 }
 
-impl Spot {
+impl ObjectPosition {
     /// Finds an object in a text.
     pub(super) fn find(file: &str, text: &str, kinds: &Kinds, key: &Key) -> Result<Self, Fault> {
         let read = DocumentText::of(text)?;
@@ -80,7 +80,7 @@ impl Spot {
             Some((at, list_path(kinds, value, key)?))
         };
         let found = read.documents.iter().enumerate().find_map(search);
-        let (document, list_path) = found.ok_or("it is made there from other files")?;
+        let (document, list_path) = found.ok_or("the object is generated from other files")?;
         Ok(Self { file: file.to_owned(), document, list_path })
     }
 
@@ -151,16 +151,19 @@ pub(crate) fn without_field(whole: &str, field: &str) -> Option<String> {
 }
 
 /// The text without one of its objects; `None` when nothing is left.
-pub(super) fn removed(whole: &str, spot: &Spot) -> Result<Option<String>, Fault> {
+pub(super) fn removed(
+    whole: &str,
+    object_position: &ObjectPosition,
+) -> Result<Option<String>, Fault> {
     let read = DocumentText::of(whole)?;
-    let Some((last, list_path)) = spot.list_path.split_last() else {
-        return Ok(read.without(spot.document));
+    let Some((last, list_path)) = object_position.list_path.split_last() else {
+        return Ok(read.without(object_position.document));
     };
-    let mut new = read.documents.get(spot.document).ok_or(UNSUITED)?.1.clone();
-    let list = Spot { list_path: list_path.to_vec(), ..spot.clone() };
+    let mut new = read.documents.get(object_position.document).ok_or(UNSUITED)?.1.clone();
+    let list = ObjectPosition { list_path: list_path.to_vec(), ..object_position.clone() };
     let items = list.of(&mut new).and_then(|list| list["items"].as_array_mut()).ok_or(UNSUITED)?;
     items.remove(*last);
-    Ok(Some(read.with(spot.document, &new)))
+    Ok(Some(read.with(object_position.document, &new)))
 }
 
 /// The text of a new file with a value.

@@ -1,22 +1,22 @@
-//! Writes values as YAML, in the way in which people write manifests.
+//! Writes values as YAML, in the style of handwritten manifests.
 
 use granit_parser::ScalarStyle;
 use serde_json::{Map, Value};
 
 use super::super::yaml;
 
-/// Words that YAML 1.1 does not read as text, although mainstay's parser does.
+/// Words that YAML 1.1 does not parse as strings, although mainstay's parser does.
 const TAKEN: [&str; 11] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null", "~", "nan"];
 
 /// Keys that people write first, in this order; other keys follow in alphabetical order.
 const FIRST: [&str; 5] = ["apiVersion", "kind", "metadata", "name", "namespace"];
 
-/// The style of a text, as far as a single value does not show it.
+/// The formatting style of a file, where a single value does not determine it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Style {
     /// Whether lists begin in the column of their key.
     pub(super) lists_at_key: bool,
-    /// Whether keys and texts are quoted, as in JSON.
+    /// Whether keys and strings are quoted, as in JSON.
     pub(super) quoted: bool,
     /// The number of columns by which the value of a key is indented.
     pub(super) indent: usize,
@@ -121,7 +121,7 @@ fn is_printable(text: &str) -> bool {
     !text.chars().any(char::is_control)
 }
 
-/// A text without quotes, if every YAML parser reads it as the same text; otherwise in quotes.
+/// A string without quotes, if every YAML parser reads it as the same string; otherwise quoted.
 fn plain(text: &str) -> String {
     let inner = |c: char| c.is_ascii_alphanumeric() || "-_./:@+=%$ ".contains(c);
     let first = |c: char| c.is_ascii_alphanumeric() || "/._$".contains(c);

@@ -8,15 +8,15 @@ use kinds::{Kinds, Strictness};
 use model::Object;
 use serde_json::{Value, json};
 
-/// Most fields that are tried: each attempt parses and validates the whole object. Further fields
-/// are written as they are.
+/// Maximum number of fields that are tried: each attempt parses and validates the whole object.
+/// Further fields are written as they are.
 const TRIES_MAX: usize = 400;
 
-/// Most bytes that all attempts parse together, which takes about 0.1 s.
+/// Maximum number of bytes that all attempts parse together, which takes about 0.1 s.
 const PARSED_BYTES_MAX: usize = 4 << 20;
 
-/// Most attempts for an Ingress, whose validation compiles regular expressions. It has no defaults,
-/// so only its empty fields, its metadata and its status are tried.
+/// Maximum number of attempts for an Ingress, whose validation compiles regular expressions. It has
+/// no defaults, so only its empty fields, its metadata and its status are tried.
 const INGRESS_TRIES_MAX: usize = 12;
 
 /// Fields that are always written, even if an object has the same meaning without them.
@@ -58,7 +58,7 @@ fn without_defaults(kinds: &Kinds, old: Option<&Value>, new: &Value) -> Value {
     lean.value
 }
 
-/// The number of attempts that an object is worth.
+/// The number of attempts to allow for an object.
 fn tries(object: &Object) -> usize {
     let most = if object.key().is::<Ingress>() { INGRESS_TRIES_MAX } else { TRIES_MAX };
     most.min(PARSED_BYTES_MAX / object.bytes().len().max(1))

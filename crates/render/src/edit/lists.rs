@@ -26,7 +26,7 @@ pub fn new_file(kinds: &Kinds, value: &Value) -> Vec<u8> {
 }
 
 /// Writes a new object into the file `<namespace>/<kind>-<name>.yaml`, or `cluster/…` for an object
-/// without a namespace. If a kustomization covers the folder, the file is added to it.
+/// without a namespace. If a kustomization covers the directory, the file is added to it.
 pub(super) fn create(
     repository: &Repository<'_>,
     now: &Rewritten,
@@ -43,8 +43,8 @@ pub(super) fn create(
     }
     let kustomizations = new.kustomizations();
     if kustomizations.is_empty() {
-        let message = "a new object would go there, and this path is not rendered by itself: \
-                       commit it somewhere else";
+        let message = "cannot create the object in this file: the path is not rendered directly; commit the object \
+             somewhere else";
         return Err(Problem { file: path, message: message.to_owned(), ..Problem::default() });
     }
     let mut refused = None;
@@ -87,7 +87,11 @@ impl<'a> New<'a> {
         let old = match tree.find(self.path) {
             PathContent::File(old) => Some(old),
             PathContent::Nothing => None,
-            _ => return Err(problem("a new object would go there, and something else is there")),
+            _ => {
+                return Err(problem(
+                    "cannot create the object in this file: the path exists and is not a regular file",
+                ));
+            }
         };
         let wanted = match is_sealed {
             false => wanted.clone(),
@@ -96,24 +100,30 @@ impl<'a> New<'a> {
                 .objects
                 .pop()
                 .map(|found| found.object)
-                .ok_or_else(|| problem("what was sealed cannot be read"))?,
+                .ok_or_else(|| problem("cannot parse the sealed file"))?,
         };
         if old.as_ref().is_some_and(|old| is_sealed || sealed::is_sealed(old)) {
-            return Err(problem("a new object would go there, and a sealed file holds one alone"));
+            return Err(problem(
+                "cannot add the object to this file: a sealed file can contain only one object",
+            ));
         }
         let bytes = match old {
             None => bytes,
             Some(old) => match (String::from_utf8(old.to_vec()), String::from_utf8(bytes)) {
                 (Ok(old), Ok(new)) if old.trim().is_empty() => new.into_bytes(),
                 (Ok(old), Ok(new)) => format!("{}\n---\n{new}", old.trim_end()).into_bytes(),
-                _ => return Err(problem("a new object would go there, and it is not UTF-8")),
+                _ => {
+                    return Err(problem(
+                        "cannot add the object to this file: it is not valid UTF-8",
+                    ));
+                }
             },
         };
         tree.put(self.path, bytes);
         Ok((tree, wanted))
     }
 
-    /// The kustomizations of the folders above the file, the nearest first.
+    /// The kustomizations of the directories above the file, the nearest first.
     fn kustomizations(&self) -> Vec<String> {
         let mut tree = Tree::new(self.repository, self.now.files.clone());
         let mut named = |folder: &str| {
@@ -158,14 +168,18 @@ impl<'a> New<'a> {
         let key = self.key;
         let message = match miss {
             Miss::Invalid(problem) => return problem,
-            Miss::Unsuited(why) => format!("{why}: name {} there and commit", self.path),
+            Miss::Unsuited(why) => {
+                format!("{why}: add {} to the kustomization and commit", self.path)
+            }
             Miss::Renamed(other) => format!(
-                "it makes {other} of everything that would be {key}: ask for that, or commit {key} \
-                 where it is not changed"
+                "this kustomization would rename {key} to {other}: request that name, or commit {key} where it is \
+                 not renamed"
             ),
-            Miss::Other(other, _) => format!("{other} would change with it: commit it by hand"),
+            Miss::Other(other, _) => {
+                format!("{other} would also change: commit the change manually")
+            }
             Miss::Unlike => format!(
-                "it would make something else of {key} than was asked for: edit it there and commit"
+                "this kustomization would render {key} differently than requested: edit it in Git and commit"
             ),
         };
         Problem { file: file.to_owned(), message, ..Problem::default() }
@@ -208,21 +222,21 @@ fn without<'a>(site: &Site<'a>) -> Result<Tree<'a>, Fault> {
         tree.edit(&position.source.path, 0, |file| take(file, list, &[number]))?;
         return Ok(tree);
     }
-    let spot = site.spot()?;
-    if tree.take_out(&spot)? {
+    let object_position = site.object_position()?;
+    if tree.take_out(&object_position)? {
         match site.stages().last() {
-            Some(stage) => unlist(&mut tree, stage, &spot.file)?,
-            None => keep_root(site, &mut tree, &spot.file),
+            Some(stage) => unlist(&mut tree, stage, &object_position.file)?,
+            None => keep_root(site, &mut tree, &object_position.file),
         }
     }
     Ok(tree)
 }
 
-/// The followed folder must exist, and Git does not store empty folders.
+/// The synced directory must exist, and Git does not store empty directories.
 fn keep_root(site: &Site<'_>, tree: &mut Tree<'_>, file: &str) {
     let is_last = site.now.manifests.len() == 1;
     if is_last && !site.repository.root.trim_matches('/').is_empty() {
-        tree.put(file, "# Nothing is here yet.\n");
+        tree.put(file, "# This directory has no manifests yet.\n");
     }
 }
 

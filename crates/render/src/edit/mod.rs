@@ -48,8 +48,8 @@ use self::{
     site::{Change, Refusal, Site},
 };
 
-/// Most fields of one write that may be written in separate places; with more fields, one place
-/// must fit all of them.
+/// Maximum number of fields of one write that may be written in separate places; with more fields,
+/// one place must fit all of them.
 const PARTS_MAX: usize = 32;
 
 /// The wanted change of one object.
@@ -79,7 +79,7 @@ pub fn rewrite(
             lists::create(repository, now, key, value, &wanted)
         }
         (Edit::Create(_), Some(site)) => {
-            let message = "it is in Git already: edit it there and commit".to_owned();
+            let message = "the object already exists in Git: edit the file and commit".to_owned();
             Err(Problem { message, ..site.at() })
         }
         (_, None) => {
@@ -98,7 +98,7 @@ pub fn rewrite(
 /// Writes a change in one place that contains all changed values. If there is none, writes each
 /// field in its own place, or else adds a patch.
 fn change(site: &Site<'_>, delta: &Delta) -> Result<Rewritten, Refusal> {
-    let (change, wanted) = made_of(site, delta)?;
+    let (change, wanted) = apply_delta(site, delta)?;
     let whole = match site.write(&AMENDMENTS, &change, &wanted) {
         Ok((made, _)) => return Ok(made),
         Err(refusal) => refusal,
@@ -122,7 +122,7 @@ fn in_parts(site: &Site<'_>, parts: &[Delta]) -> Result<Rewritten, Refusal> {
     for part in parts {
         let next = {
             let site = Site::of(site.repository, &now.0, &now.1).ok_or_else(Refusal::default)?;
-            let (change, wanted) = made_of(&site, part)?;
+            let (change, wanted) = apply_delta(&site, part)?;
             let in_existing = site.write(&AMENDMENTS, &change, &wanted);
             in_existing.or_else(|why| {
                 site.write(&ADDITIONS, &change, &wanted).map_err(|made| why.or(made))
@@ -134,7 +134,7 @@ fn in_parts(site: &Site<'_>, parts: &[Delta]) -> Result<Rewritten, Refusal> {
 }
 
 /// The object after a change.
-fn made_of<'d>(site: &Site<'_>, delta: &'d Delta) -> Result<(Change<'d>, Object), Refusal> {
+fn apply_delta<'d>(site: &Site<'_>, delta: &'d Delta) -> Result<(Change<'d>, Object), Refusal> {
     let old = site.found.object.value();
     let new = delta.apply(Some(&old)).unwrap_or_default();
     let wanted = admitted(site.repository.kinds, new);
@@ -142,7 +142,7 @@ fn made_of<'d>(site: &Site<'_>, delta: &'d Delta) -> Result<(Change<'d>, Object)
     Ok((Change { delta, old, new: wanted.value() }, wanted))
 }
 
-/// Refuses the deletion of a namespace that still contains objects from Git.
+/// Rejects the deletion of a namespace that still contains objects from Git.
 fn is_empty(site: &Site<'_>) -> Result<(), Problem> {
     let key = &site.key;
     if !key.is::<Namespace>() {
@@ -151,7 +151,7 @@ fn is_empty(site: &Site<'_>) -> Result<(), Problem> {
     let inside = site.now.manifests.objects().find(|(other, _)| other.namespace == key.name);
     let Some((other, inner)) = inside else { return Ok(()) };
     let message = format!(
-        "{other} is still in it, at {}:{}: delete that, and what else is in it, first",
+        "the namespace still contains {other}, at {}:{}: delete all objects in it first",
         inner.file, inner.line
     );
     Err(Problem { message, ..site.at() })

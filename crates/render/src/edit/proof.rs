@@ -31,8 +31,8 @@ pub struct Rewritten {
     /// The keys of added, removed and changed objects: the wanted one, and those that refer to it
     /// by name.
     pub changed: BTreeSet<Key>,
-    /// The folders whose kustomizations were rendered again: they may depend on other files than
-    /// before.
+    /// The directories whose kustomizations were rendered again: they may depend on other files
+    /// than before.
     pub rendered: BTreeSet<String>,
 }
 
@@ -252,7 +252,8 @@ fn has_marks_more(wanted: &Value, found: &Value, inside: bool) -> bool {
     }
 }
 
-/// The texts that differ between two values of an object's map, by key; `None` for removed texts.
+/// The strings that differ between two versions of an object's map, by key; `None` for removed
+/// entries.
 pub(super) fn texts_between(
     old: &Value,
     new: &Value,

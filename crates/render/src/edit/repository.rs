@@ -13,13 +13,13 @@ pub struct Repository<'a> {
     pub options: &'a Options,
     /// All kinds of the cluster, including those that the commit defines.
     pub kinds: &'a Kinds,
-    /// The followed folder; empty for the whole repository.
+    /// The synced directory; empty for the whole repository.
     pub root: &'a str,
     /// Reads the content of a path.
     pub find: &'a dyn Fn(&str) -> PathContent,
-    /// Whether a file is read directly, without a kustomization for its folder.
+    /// Whether a file is read directly, without a kustomization for its directory.
     pub is_plain: &'a dyn Fn(&str) -> bool,
-    /// Finds the folders whose kustomizations have read a path.
+    /// Finds the directories whose kustomizations have read a path.
     pub readers: &'a dyn Fn(&str) -> Vec<String>,
     /// Creates the bytes of a new file with one object: [`new_file`](super::new_file), or a sealed
     /// file.

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{
     Delta, Repository,
-    document::{Fault, Spot, UNSUITED, key_of},
+    document::{Fault, ObjectPosition, UNSUITED, key_of},
     proof::{Expectation, Miss, Rewritten, prove},
     tree::Tree,
 };
@@ -21,7 +21,7 @@ pub(super) struct Site<'a> {
     /// The commit with all earlier writes.
     pub(super) now: &'a Rewritten,
     pub(super) key: Key,
-    /// The present state of the object.
+    /// The current state of the object.
     pub(super) found: RenderedObject,
     /// The kustomizations that changed the object; `None` for an object that comes unchanged from
     /// its file.
@@ -30,7 +30,7 @@ pub(super) struct Site<'a> {
 
 /// Files that may have the wanted effect.
 pub(super) struct Candidate<'a> {
-    /// The position that a person would edit; it has no message yet.
+    /// The position that a user would edit; it has no message yet.
     pub(super) at: Problem,
     pub(super) tree: Result<Tree<'a>, Fault>,
 }
@@ -79,17 +79,18 @@ impl<'a> Site<'a> {
     }
 
     /// The position of the object in a file.
-    pub(super) fn spot(&self) -> Result<Spot, Fault> {
+    pub(super) fn object_position(&self) -> Result<ObjectPosition, Fault> {
         let Some(trail) = &self.trail else {
             let text = self.tree().text(&self.found.file)?;
-            return Spot::find(&self.found.file, &text, self.repository.kinds, &self.key);
+            return ObjectPosition::find(&self.found.file, &text, self.repository.kinds, &self.key);
         };
         let is_file = |position: &&FilePosition| !position.prefix.contains("Generator[");
-        let position = trail.positions.iter().find(is_file).ok_or("a generator makes it")?;
+        let position =
+            trail.positions.iter().find(is_file).ok_or("the object is created by a generator")?;
         let number = |part: &str| part.strip_suffix(']')?.parse().ok();
         let steps = position.prefix.split("items[").skip(1);
         let steps = steps.map(|part| number(part.trim_end_matches('.')));
-        Ok(Spot {
+        Ok(ObjectPosition {
             file: position.source.path.clone(),
             document: position.document,
             list_path: steps.collect::<Option<_>>().ok_or(UNSUITED)?,
@@ -103,7 +104,7 @@ impl<'a> Site<'a> {
     }
 
     /// Returns the first candidate whose files have the wanted effect; otherwise the place that a
-    /// person would have to edit, and the reason.
+    /// user would have to edit, and the reason.
     pub(super) fn first(
         &self,
         candidates: impl IntoIterator<Item = Candidate<'a>>,
@@ -139,16 +140,16 @@ impl<'a> Site<'a> {
 pub(super) struct Refusal(Option<Box<(Problem, Miss)>>);
 
 impl Refusal {
-    /// The refusal of a change after which the object would not be valid.
+    /// The rejection of a change after which the object would not be valid.
     pub(super) fn invalid(at: Problem, problem: &Problem) -> Self {
-        let message = format!("{}: edit it there and commit", problem.message);
+        let message = format!("{}: edit the file and commit", problem.message);
         let problem = Problem { message, ..at.clone() };
         Self(Some(Box::new((at, Miss::Invalid(problem)))))
     }
 
     fn add(&mut self, at: Problem, miss: Miss) {
         let rank = |miss: &Miss| match miss {
-            // This is the right place, but it also affects other objects: a person has to decide.
+            // This is the right place, but it also affects other objects: a user has to decide.
             Miss::Other(..) => 3,
             Miss::Renamed(_) => 2,
             Miss::Invalid(_) => 1,
@@ -159,7 +160,7 @@ impl Refusal {
         }
     }
 
-    /// The more helpful of two refusals.
+    /// The more helpful of two rejections.
     pub(super) fn or(mut self, other: Self) -> Self {
         if let Some(other) = other.0 {
             let (at, miss) = *other;
@@ -170,9 +171,8 @@ impl Refusal {
 
     /// The place to edit, for the author of the write.
     pub(super) fn problem(self, key: &Key) -> Problem {
-        let otherwise = format!(
-            "{key} would become something else than was asked for: edit it there and commit"
-        );
+        let otherwise =
+            format!("{key} would be rendered differently than requested: edit the file and commit");
         let Some(found) = self.0 else {
             return Problem { message: otherwise, ..Problem::default() };
         };
@@ -180,16 +180,16 @@ impl Refusal {
         match miss {
             Miss::Invalid(problem) => problem,
             Miss::Unsuited(why) => {
-                Problem { message: format!("{why}: edit it there and commit"), ..at }
+                Problem { message: format!("{why}: edit the file and commit"), ..at }
             }
             Miss::Other(other, _) if !at.field.is_empty() => {
                 let message =
-                    format!("{other} would change, too: edit it there, for both, and commit");
+                    format!("{other} would also change: to change both, edit the file and commit");
                 Problem { message, ..at }
             }
             Miss::Other(other, position) => {
                 let (file, line) = position.unwrap_or((at.file, at.line));
-                let message = format!("{other} would change with it: edit both by hand and commit");
+                let message = format!("{other} would also change: edit both manually and commit");
                 Problem { file, line, message, ..Problem::default() }
             }
             Miss::Unlike | Miss::Renamed(_) => Problem { message: otherwise, ..at },

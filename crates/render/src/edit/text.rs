@@ -69,7 +69,7 @@ impl<'t> Edits<'t> {
     }
 
     /// Whether only spaces are before a byte in its line.
-    fn begins_line(&self, at: usize) -> bool {
+    fn starts_line(&self, at: usize) -> bool {
         self.text[self.line_start(at)..at].trim().is_empty()
     }
 
@@ -169,7 +169,7 @@ impl<'t> Edits<'t> {
         for (at, entry) in entries.iter().enumerate() {
             match (old.get(&entry.key), new.get(&entry.key)) {
                 (Some(old), Some(new)) => self.entry(entry, old, new, node.column),
-                _ if self.begins_line(entry.start) => {
+                _ if self.starts_line(entry.start) => {
                     let end = self.next_line(entry.value.end.max(entry.key_end));
                     self.cut(self.line_start(entry.start)..end);
                 }
@@ -240,7 +240,7 @@ impl<'t> Edits<'t> {
                 Some(at) => (parts[at].end, true),
                 None => (parts[first_kept.min(parts.len() - 1)].start, false),
             };
-            let own_line = self.begins_line(parts[0].start);
+            let own_line = self.starts_line(parts[0].start);
             let start = parts[0].start;
             let gap = match own_line {
                 true => format!(",\n{}", &self.text[self.line_start(start)..start]),
@@ -280,9 +280,9 @@ impl<'t> Edits<'t> {
         let plan = Plan::of(old, new);
         let dashes: Option<Vec<usize>> = items.iter().map(|item| self.dash(item)).collect();
         let whole = |dashes: &Vec<usize>| {
-            dashes.iter().zip(&plan.kept).all(|(dash, kept)| *kept || self.begins_line(*dash))
+            dashes.iter().zip(&plan.kept).all(|(dash, kept)| *kept || self.starts_line(*dash))
         };
-        let dashes = dashes.filter(|dashes| whole(dashes) && self.begins_line(dashes[0]));
+        let dashes = dashes.filter(|dashes| whole(dashes) && self.starts_line(dashes[0]));
         let Some(dashes) = dashes.filter(|_| plan.kept.iter().any(|kept| *kept)) else {
             return self.replace(node, &Value::Array(new.to_vec()), position);
         };

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{
     Repository,
-    document::{self, Fault, Spot},
+    document::{self, Fault, ObjectPosition},
 };
 use crate::{Files, PathContent, kustomize::is_elsewhere, sealed, yaml};
 
@@ -28,21 +28,22 @@ impl<'a> Tree<'a> {
     /// The text of a file, if the file may be changed.
     pub(super) fn text(&mut self, path: &str) -> Result<String, Fault> {
         if is_elsewhere(path) {
-            return Err("it stands in another repository".to_owned());
+            return Err("the file is in another repository".to_owned());
         }
         let PathContent::File(bytes) = self.find(path) else {
-            return Err("it cannot be read".to_owned());
+            return Err("cannot read the file".to_owned());
         };
         if sealed::is_sealed(&bytes) {
-            let why = "its file is sealed, and only who can open the file can change it (`sops` \
-                       does)";
+            let why = "the file is sealed and can only be changed with a key that decrypts it (use `sops`)";
             return Err(why.to_owned());
         }
         match Encoding::of(&bytes) {
-            Encoding::Utf8 => {
-                String::from_utf8(bytes.to_vec()).map_err(|_| "it is not UTF-8".to_owned())
+            Encoding::Utf8 => String::from_utf8(bytes.to_vec())
+                .map_err(|_| "the file is not valid UTF-8".to_owned()),
+            _ => {
+                Err("the file is encoded as UTF-16, which cannot be edited automatically"
+                    .to_owned())
             }
-            _ => Err("it is saved as UTF-16, which no program changes here".to_owned()),
         }
     }
 
@@ -92,10 +93,10 @@ impl<'a> Tree<'a> {
     }
 
     /// Removes an object from its file; returns whether the file was removed with it.
-    pub(super) fn take_out(&mut self, spot: &Spot) -> Result<bool, Fault> {
-        let text = document::removed(&self.text(&spot.file)?, spot)?;
+    pub(super) fn take_out(&mut self, object_position: &ObjectPosition) -> Result<bool, Fault> {
+        let text = document::removed(&self.text(&object_position.file)?, object_position)?;
         let goes = text.is_none();
-        self.changes.insert(spot.file.clone(), text.map(String::into_bytes));
+        self.changes.insert(object_position.file.clone(), text.map(String::into_bytes));
         Ok(goes)
     }
 }
@@ -112,7 +113,7 @@ impl Files for Tree<'_> {
             |changed: &str| changed.strip_prefix(path).is_some_and(|r| r.starts_with('/'));
         let is_made = || self.changes.iter().any(|(path, new)| new.is_some() && is_below(path));
         match (self.repository.find)(path) {
-            PathContent::Nothing if is_made() => PathContent::Folder,
+            PathContent::Nothing if is_made() => PathContent::SourceDirectory,
             found => found,
         }
     }

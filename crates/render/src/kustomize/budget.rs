@@ -5,15 +5,16 @@ use std::{fmt, iter::Sum};
 
 use serde_json::Value;
 
-/// Most bytes that the kustomizations of a commit may read and add. A file counts each time it is
-/// named.
+/// Maximum number of bytes that the kustomizations of a commit may read and add. A file counts each
+/// time it is named.
 const BYTES_MAX: usize = 128 << 20;
 
-/// Most steps of the kustomizations of a commit. A step is about the work of comparing one object
-/// with the target of a patch.
+/// Maximum number of steps of the kustomizations of a commit. A step is about the work of comparing
+/// one object with the target of a patch.
 const STEPS_MAX: usize = 100_000_000;
 
-/// Most values that one kustomization holds while it is rendered; each takes about 200 bytes.
+/// Maximum number of values that one kustomization holds while it is rendered; each takes about 200
+/// bytes.
 const VALUES_MAX: usize = 1_500_000;
 
 /// The bytes that can be copied or scanned in one step.
@@ -80,8 +81,8 @@ impl fmt::Display for Excess {
         match self {
             Self::Bytes => write!(
                 f,
-                "the objects of this commit's kustomizations grow by more than {BYTES_MAX} bytes: \
-                 name large files and bases less often, or split the source"
+                "this commit's kustomizations expand by more than {BYTES_MAX} bytes: reference large files and \
+                 bases less often, or split the source"
             ),
             Self::Steps => write!(
                 f,

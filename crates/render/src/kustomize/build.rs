@@ -30,14 +30,14 @@ use crate::{
     yaml,
 };
 
-/// Deepest chain of kustomizations that refer to each other; real chains have about five.
+/// Maximum nesting depth of kustomizations; real chains have about five levels.
 const DEPTH_MAX: usize = 32;
 
-/// Most files that one rendering reads, where each reference counts: when bases refer to the same
-/// base several times, the number doubles with each level.
+/// Maximum number of files that one rendering reads, where each reference counts: when bases refer
+/// to the same base several times, the number doubles with each level.
 const FILES_MAX: usize = 10_000;
 
-/// Most objects of one rendering; no real kustomization has more.
+/// Maximum number of objects of one rendering; no real kustomization has more.
 const OBJECTS_MAX: usize = 10_000;
 
 /// The steps of the [`Budget`] that a transformer takes for one object.
@@ -46,13 +46,13 @@ const TRANSFORM_STEPS: usize = 16;
 /// The steps that finding a path in the repository takes.
 const FIND_STEPS: usize = 50;
 
-/// Longest prefix or suffix in bytes: object names are not longer.
+/// Maximum length of a prefix or suffix in bytes, which is the limit for object names.
 const AFFIX_BYTES_MAX: usize = 253;
 
 /// The objects of one kustomization.
 pub(super) struct Output {
     pub(super) set: Vec<Resource>,
-    /// The problems for which the commit is refused.
+    /// The problems for which the commit is rejected.
     pub(super) problems: Vec<Problem>,
     /// Warnings for the author.
     pub(super) warnings: Vec<Problem>,
@@ -65,7 +65,7 @@ pub(super) fn build(files: &mut dyn Files, folder: &str, budget: &mut Budget) ->
     run(files, folder, budget, false)
 }
 
-/// As [`build`], and records the trail of each object.
+/// Like [`build`], and records the trail of each object.
 pub(super) fn trace(files: &mut dyn Files, folder: &str) -> Output {
     run(files, folder, &mut Budget::default(), true)
 }
@@ -98,7 +98,7 @@ fn run(files: &mut dyn Files, folder: &str, budget: &mut Budget, traced: bool) -
     let mut known = BTreeSet::new();
     for twice in set.iter().filter(|resource| !known.insert(resource.id())) {
         let (file, line) = (twice.position.source.path.clone(), twice.position.line);
-        let message = format!("in the end there are two of {}: keep one", twice.shown());
+        let message = format!("the rendered output contains {} twice: keep one", twice.shown());
         build.problems.push(Problem { file, line, field: String::new(), message });
     }
     for resource in &mut set {
@@ -130,7 +130,7 @@ struct Build<'f> {
     tables: Tables,
     /// The `vars` so far, each with its position.
     vars: Vec<(Var, Problem)>,
-    /// The folders whose kustomizations are being rendered, the outermost first.
+    /// The directories whose kustomizations are being rendered, the outermost first.
     open: Vec<String>,
     read: usize,
     budget: Budget,
@@ -159,7 +159,7 @@ impl<'f> Build<'f> {
         self.problems.push(file.problem(field, message));
     }
 
-    /// Reports the mistake in a field, if there is one.
+    /// Reports the error in a field, if there is one.
     fn check(&mut self, file: &Kustomization, field: &str, result: Result<(), String>) {
         if let Err(message) = result {
             self.report(file, field, message);
@@ -179,7 +179,7 @@ impl<'f> Build<'f> {
     fn find(&mut self, path: &str) -> Result<PathContent, String> {
         self.read += 1;
         if self.read > FILES_MAX {
-            return Err(format!("more than {FILES_MAX} files are read: name fewer"));
+            return Err(format!("more than {FILES_MAX} files are read: reference fewer files"));
         }
         self.budget.work(FIND_STEPS)?;
         let found = self.files.find(path);
@@ -189,13 +189,13 @@ impl<'f> Build<'f> {
         Ok(found)
     }
 
-    /// Reads a file in the folder of a kustomization or below it.
+    /// Reads a file in the directory of a kustomization or below it.
     fn bytes(&mut self, folder: &str, reference: &str) -> Result<(String, Arc<[u8]>), String> {
         let path = resolve(folder, reference)?;
         match self.find(&path)? {
             PathContent::File(bytes) => inside(folder, &path).map(|()| (path, bytes)),
-            PathContent::Folder => Err(format!("{path} is a folder, and a file is meant")),
-            PathContent::Nothing => Err(format!("there is no file {path}")),
+            PathContent::SourceDirectory => Err(format!("{path} is a directory, expected a file")),
+            PathContent::Nothing => Err(format!("file {path} not found")),
             PathContent::Unusable(why) => Err(format!("{path} {why}")),
         }
     }
@@ -205,7 +205,7 @@ impl<'f> Build<'f> {
         Ok(Arc::new(Source { path, bytes }))
     }
 
-    /// Reads the kustomization of a folder, under any of its names; `None` when there is none.
+    /// Reads the kustomization of a directory, under any of its names; `None` when there is none.
     fn kustomization(&mut self, folder: &str) -> Result<Option<Kustomization>, Problem> {
         let mut found = Vec::new();
         for name in NAMES {
@@ -215,19 +215,20 @@ impl<'f> Build<'f> {
             match self.find(&path).map_err(at)? {
                 PathContent::File(bytes) => found.push((path, bytes)),
                 PathContent::Unusable(why) => return Err(at(why)),
-                PathContent::Folder | PathContent::Nothing => {}
+                PathContent::SourceDirectory | PathContent::Nothing => {}
             }
         }
         let two = found.len() > 1;
         let Some((path, bytes)) = found.pop() else { return Ok(None) };
         if two {
-            let message = format!("the folder has several of {}: keep one", NAMES.join(", "));
+            let message =
+                format!("the directory contains more than one of {}: keep one", NAMES.join(", "));
             return Err(Problem { file: path, message, ..Problem::default() });
         }
         Kustomization::read(Arc::new(Source { path, bytes })).map(Some)
     }
 
-    /// Applies the kustomization of a folder to the objects so far.
+    /// Applies the kustomization of a directory to the objects so far.
     fn folder(
         &mut self,
         folder: &str,
@@ -268,7 +269,7 @@ impl<'f> Build<'f> {
             }
             for (twice, before) in append(set, &mut known, more) {
                 let message = format!(
-                    "{} is there already, from {}:{}: keep one of the two",
+                    "{} is already defined at {}:{}: keep one of the two",
                     twice.shown(),
                     before.source.path,
                     before.line
@@ -278,7 +279,7 @@ impl<'f> Build<'f> {
         }
     }
 
-    /// The objects of a file, or of the kustomization in a folder.
+    /// The objects of a file, or of the kustomization in a directory.
     fn resource(&mut self, folder: &str, reference: &str) -> Result<Vec<Resource>, String> {
         let path = resolve(folder, reference)?;
         match self.find(&path)? {
@@ -286,12 +287,12 @@ impl<'f> Build<'f> {
                 inside(folder, &path)?;
                 Ok(self.objects(Arc::new(Source { path, bytes })))
             }
-            PathContent::Folder => {
+            PathContent::SourceDirectory => {
                 self.may_open(&path)?;
                 match self.kustomization(&path) {
                     Ok(None) => Err(no_kustomization(&path)),
                     Ok(Some(base)) if base.is_component() => Err(format!(
-                        "{path} is a Component: name it in components instead of resources"
+                        "{path} is a Component: list it in components instead of resources"
                     )),
                     Ok(Some(base)) => {
                         // The additions of a base to the tables also apply here, but not the other
@@ -310,11 +311,10 @@ impl<'f> Build<'f> {
                 }
             }
             PathContent::Nothing if remote::names_host(reference) => Err(format!(
-                "there is no folder {path} in the repository; for one of another repository write \
-                 https://{reference}"
+                "directory {path} not found in the repository; for a remote base, use https://{reference}"
             )),
             PathContent::Nothing => {
-                Err(format!("there is no file or folder {path} in the repository"))
+                Err(format!("file or directory {path} not found in the repository"))
             }
             PathContent::Unusable(why) => Err(format!("{path} {why}")),
         }
@@ -329,9 +329,9 @@ impl<'f> Build<'f> {
         set: Vec<Resource>,
     ) -> Vec<Resource> {
         let found = resolve(folder, reference).and_then(|path| match self.find(&path)? {
-            PathContent::Folder => self.may_open(&path).map(|()| path),
-            PathContent::File(_) => Err(format!("{path} is a file, and a folder is meant")),
-            PathContent::Nothing => Err(format!("there is no folder {path} in the repository")),
+            PathContent::SourceDirectory => self.may_open(&path).map(|()| path),
+            PathContent::File(_) => Err(format!("{path} is a file, expected a directory")),
+            PathContent::Nothing => Err(format!("directory {path} not found in the repository")),
             PathContent::Unusable(why) => Err(format!("{path} {why}")),
         });
         let path = match found {
@@ -350,7 +350,7 @@ impl<'f> Build<'f> {
             }
             Ok(Some(_)) => {
                 let message = format!(
-                    "{path} is not a Component: name it in resources, or write kind: Component there"
+                    "{path} is not a Component: list it in resources, or set kind: Component in its kustomization"
                 );
                 self.report(file, field, message);
                 set
@@ -362,19 +362,22 @@ impl<'f> Build<'f> {
         }
     }
 
-    /// Refuses a folder that leads back to a kustomization in progress, or that is nested too deep.
+    /// Rejects a directory that leads back to a kustomization in progress, or that is nested too
+    /// deep.
     fn may_open(&self, path: &str) -> Result<(), String> {
         let holds = |open: &&String| inside(path, open).is_ok() || path == open.as_str();
         if let Some(open) = self.open.iter().find(holds) {
             let cycle: Vec<&str> = self.open.iter().map(String::as_str).chain([path]).collect();
             return Err(match open == path {
-                true => format!("the kustomizations go round: {}", cycle.join(" -> ")),
-                false => format!("{path:?} holds {open:?}, which names it: move one elsewhere"),
+                true => format!("cycle detected in kustomizations: {}", cycle.join(" -> ")),
+                false => {
+                    format!("{path:?} contains {open:?}, which references it: move one of them")
+                }
             });
         }
         match self.open.len() < DEPTH_MAX {
             true => Ok(()),
-            false => Err(format!("more than {DEPTH_MAX} kustomizations name each other")),
+            false => Err(format!("kustomizations are nested more than {DEPTH_MAX} levels deep")),
         }
     }
 
@@ -443,7 +446,7 @@ impl<'f> Build<'f> {
             file: position.source.path.clone(),
             line: position.line,
             field: missing.to_owned(),
-            message: format!("Required value: an object of a kustomization needs {missing}"),
+            message: format!("Required value: objects in a kustomization must have {missing}"),
         });
     }
 
@@ -462,7 +465,7 @@ impl<'f> Build<'f> {
                         let message = format!("{path} {}", foreign::NOT_IN_GIT);
                         self.warnings.push(file.problem(&field, message));
                     }
-                    sealed::refuse_parts(&path, &bytes).map(|()| bytes)
+                    sealed::reject_sealed_part(&path, &bytes).map(|()| bytes)
                 };
                 let object = generate::object(made, &generator, &options, &mut read);
                 match object {
@@ -685,7 +688,7 @@ impl<'f> Build<'f> {
         for (field, var) in file.list::<Var>("vars", &mut self.problems) {
             let done = match self.vars.iter().find(|(known, _)| known.name == var.name) {
                 Some((_, at)) => {
-                    Err(format!("{:?} is there already, from {}:{}", var.name, at.file, at.line))
+                    Err(format!("{:?} is already defined at {}:{}", var.name, at.file, at.line))
                 }
                 None => var.mark(set),
             };
@@ -729,14 +732,14 @@ impl<'f> Build<'f> {
         text: &str,
     ) -> Result<patch::Patch, String> {
         let (position, bytes) = match (path, text.trim()) {
-            ("", "") => return Err("a patch needs a path or a patch".to_owned()),
+            ("", "") => return Err("a patch must set either path or patch".to_owned()),
             ("", text) => (file.position(field), Arc::from(text.as_bytes())),
             (path, "") => {
                 let source = self.source(folder, path)?;
                 let bytes = source.bytes.clone();
                 (FilePosition { source, document: 0, prefix: String::new(), line: 1 }, bytes)
             }
-            _ => return Err("a patch has a path or a patch, not both: remove one".to_owned()),
+            _ => return Err("a patch cannot set both path and patch: remove one".to_owned()),
         };
         self.budget.work(bytes.len())?;
         let fault = |fault: Fault| match path {
@@ -848,11 +851,11 @@ fn absorb(set: &mut Vec<Resource>, mut new: Resource, behavior: &str) -> Result<
     match (meant.as_slice(), behavior) {
         ([], Behavior::Create) => set.push(new),
         ([], _) => {
-            return Err(format!("there is no {} to merge with or to replace", new.shown()));
+            return Err(format!("cannot merge or replace {}: it does not exist", new.shown()));
         }
         ([_], Behavior::Create) => {
             return Err(format!(
-                "{} is there already: write behavior: merge or replace",
+                "{} already exists: set behavior to merge or replace",
                 new.shown()
             ));
         }
@@ -861,11 +864,11 @@ fn absorb(set: &mut Vec<Resource>, mut new: Resource, behavior: &str) -> Result<
             new.inherit(&set[*at]);
             set[*at] = new;
         }
-        (several, _) => return Err(format!("there are {} of {}", several.len(), new.shown())),
+        (several, _) => return Err(format!("found {} matches for {}", several.len(), new.shown())),
     }
     Ok(())
 }
 
 fn no_kustomization(folder: &str) -> String {
-    format!("the folder {folder} has no {}: add one, or name its files", NAMES[0])
+    format!("directory {folder} has no {}: add one, or list its files", NAMES[0])
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-/// Texts by name.
+/// Strings by name.
 pub(super) type Texts = BTreeMap<String, String>;
 
 /// An entry of `configMapGenerator` or `secretGenerator`.
@@ -50,7 +50,7 @@ impl GeneratorOptions {
     }
 }
 
-/// Selects objects: each text that is not empty is a condition.
+/// Selects objects: each non-empty string is a condition.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Target {

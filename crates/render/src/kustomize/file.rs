@@ -44,13 +44,13 @@ const FIELDS: [&str; 26] = [
 
 /// Features of kustomize that are not supported, each with an alternative.
 const REFUSED: [(&str, &str); 8] = [
-    ("buildMetadata", "`mainstay why` tells where an object comes from"),
-    ("crds", "write replacements for the names in custom objects"),
-    ("generators", "commit what the generator makes"),
-    ("helmChartInflationGenerator", "commit what `helm template` prints"),
-    ("helmCharts", "commit what `helm template` prints"),
-    ("helmGlobals", "commit what `helm template` prints"),
-    ("openapi", "write JSON patches for lists of custom objects"),
+    ("buildMetadata", "use `mainstay why` to see where an object comes from"),
+    ("crds", "use replacements for name references in custom resources"),
+    ("generators", "commit the output of the generator"),
+    ("helmChartInflationGenerator", "commit the output of `helm template`"),
+    ("helmCharts", "commit the output of `helm template`"),
+    ("helmGlobals", "commit the output of `helm template`"),
+    ("openapi", "use JSON patches for lists in custom resources"),
     ("validators", "run them before you commit"),
 ];
 
@@ -75,17 +75,24 @@ impl Kustomization {
         };
         if documents.len() > 1 {
             let line = documents[1].line;
-            return at(line, "a kustomization is one document: remove the others".to_owned());
+            return at(
+                line,
+                "a kustomization must be a single YAML document: remove the others".to_owned(),
+            );
         }
         let Some(yaml::Document { line, value }) = documents.pop() else {
-            return at(0, "the kustomization is empty: name resources, or remove it".to_owned());
+            return at(0, "the kustomization is empty: list resources, or remove it".to_owned());
         };
         let Value::Object(mut fields) = without_nulls(value) else {
-            return at(line, "a kustomization is a map of fields".to_owned());
+            return at(line, "a kustomization must be a map".to_owned());
         };
         fields.retain(|_, value| !value.is_null());
         if !fields.keys().any(|name| !["apiVersion", "kind"].contains(&name.as_str())) {
-            return at(line, "the kustomization says nothing: name resources".to_owned());
+            return at(
+                line,
+                "the kustomization has no fields other than apiVersion and kind: list resources"
+                    .to_owned(),
+            );
         }
         Ok(Self { source, fields, line, positions: OnceCell::new() })
     }
@@ -99,7 +106,7 @@ impl Kustomization {
         self.text("kind") == "Component"
     }
 
-    /// The folders (or files) to which the kustomization refers, as written.
+    /// The directories (or files) to which the kustomization refers, as written.
     pub(super) fn references(&self) -> Vec<&str> {
         let lists = ["resources", "bases", "components"].into_iter();
         let items = lists.filter_map(|list| self.fields.get(list)?.as_array()).flatten();
@@ -151,11 +158,11 @@ impl Kustomization {
             "Component" => "kustomize.config.k8s.io/v1alpha1",
             _ => {
                 let message =
-                    format!("Unsupported value: {kind:?}: write Kustomization or Component");
+                    format!("Unsupported value: {kind:?}: use Kustomization or Component");
                 return Some(self.problem("kind", message));
             }
         };
-        let message = format!("Unsupported value: {api_version:?}: write {right}");
+        let message = format!("Unsupported value: {api_version:?}: use {right}");
         (!api_version.is_empty() && api_version != right)
             .then(|| self.problem("apiVersion", message))
     }

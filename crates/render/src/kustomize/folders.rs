@@ -2,10 +2,10 @@
 
 use super::remote::{self, RemoteBase};
 
-/// The beginning of the address of a repository in a folder of the machine.
+/// The URL prefix of a repository in a local directory.
 const LOCAL: &str = "file://";
 
-/// The path of a name in a folder.
+/// The path of a name in a directory.
 pub(crate) fn join(folder: &str, name: &str) -> String {
     match folder {
         top if remote::split(top).1.is_empty() => format!("{top}{name}"),
@@ -13,15 +13,15 @@ pub(crate) fn join(folder: &str, name: &str) -> String {
     }
 }
 
-/// Whether a path is below a folder.
+/// Whether a path is below a directory.
 pub(super) fn inside(folder: &str, path: &str) -> Result<(), String> {
     let below = path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'));
     let is_top = remote::split(folder).1.is_empty();
     match is_top && remote::split(path).0 == folder || below || remote::is_file(path) {
         true => Ok(()),
         false => Err(format!(
-            "{path} is not below {folder}: a kustomization names files of its own folder; put a \
-             kustomization beside that file and name its folder"
+            "{path} is not in or below {folder}: a kustomization can only reference files in its own directory; \
+             add a kustomization next to that file and reference its directory"
         )),
     }
 }
@@ -31,7 +31,9 @@ pub(crate) fn resolve(folder: &str, reference: &str) -> Result<String, String> {
     let (here, folder) = remote::split(folder);
     if let Some((base, inner)) = RemoteBase::read(reference)? {
         if base.url.starts_with(LOCAL) && !here.is_empty() && !here.starts_with(LOCAL) {
-            return Err(format!("{reference:?} is a folder of a machine, named from elsewhere"));
+            return Err(format!(
+                "{reference:?} is a local directory, which a remote base cannot reference"
+            ));
         }
         return match base.reference {
             Some(_) => within(&base.top(), "", &inner, reference),
@@ -39,19 +41,21 @@ pub(crate) fn resolve(folder: &str, reference: &str) -> Result<String, String> {
         };
     }
     if reference.starts_with('/') || reference.is_empty() {
-        return Err(format!("{reference:?} is not a path from this folder: write a relative path"));
+        return Err(format!(
+            "{reference:?} is not relative to this directory: use a relative path"
+        ));
     }
     within(here, folder, reference, reference)
 }
 
-/// Resolves the path `relative` from a folder of the repository `here`.
+/// Resolves the path `relative` from a directory of the repository `here`.
 fn within(here: &str, folder: &str, relative: &str, reference: &str) -> Result<String, String> {
     let mut parts: Vec<&str> = folder.split('/').filter(|part| !part.is_empty()).collect();
     for part in relative.split('/') {
         match part {
             "" | "." => {}
             ".." if parts.pop().is_none() => {
-                return Err(format!("{reference:?} leads out of the repository"));
+                return Err(format!("{reference:?} points outside the repository"));
             }
             ".." => {}
             part => parts.push(part),
@@ -60,7 +64,7 @@ fn within(here: &str, folder: &str, relative: &str, reference: &str) -> Result<S
     Ok(here.to_owned() + &parts.join("/"))
 }
 
-/// The folders above a path, the nearest first, the top of the repository last.
+/// The directories above a path, the nearest first, the repository root last.
 pub(crate) fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(path), |path| above(path)).skip(1)
 }

@@ -33,7 +33,7 @@ impl Behavior {
             "" | "create" | "unspecified" => Ok(Self::Create),
             "replace" => Ok(Self::Replace),
             "merge" => Ok(Self::Merge),
-            other => Err(format!("unknown behavior {other:?}: write create, replace or merge")),
+            other => Err(format!("unknown behavior {other:?}: use create, replace or merge")),
         }
     }
 }
@@ -49,7 +49,7 @@ pub(super) fn object(
     read: &mut ReadFile<'_>,
 ) -> Result<Value, (&'static str, String)> {
     if generator.name.is_empty() {
-        return Err(("name", "Required value: write how the object is called".to_owned()));
+        return Err(("name", "Required value: specify the name of the object".to_owned()));
     }
     let mut object = json!({
         "apiVersion": "v1",
@@ -118,7 +118,7 @@ fn without_quotes(text: &str) -> &str {
 }
 
 /// Parses a list of variables: `KEY=value`, `KEY`, `# a comment`. Invalid keys are reported when
-/// the object is admitted.
+/// the object is accepted.
 fn variables(path: &str, bytes: &[u8], pairs: &mut Vec<Pair>) -> Result<(), String> {
     let text = text::decode(bytes).map_err(|e| format!("{path}:{}: {e}", e.line))?;
     for line in text.split('\n') {
@@ -152,7 +152,7 @@ fn fill(
             }
         };
         if before.is_some() || (data.contains_key(&key) && binary.contains_key(&key)) {
-            return Err((field, format!("the key {key:?} is given twice: remove one")));
+            return Err((field, format!("duplicate key {key:?}: remove one")));
         }
     }
     for (field, map) in [("data", data), ("binaryData", binary)] {
@@ -276,6 +276,18 @@ fn go_json(value: &Value) -> String {
             c => written.push(c),
         }
     }
-    // `serde_json` and Go escape these two characters in different ways.
-    written.replace("\\b", "\\u0008").replace("\\f", "\\u000c")
+    written
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The suffixes are those of `kubectl kustomize` 1.37.
+    #[test]
+    fn hash_of_backslashes_and_control_characters_equals_kustomize() {
+        let suffix = |text: &str| hash(&json!({ "kind": "ConfigMap", "data": { "f": text } }));
+        assert_eq!(suffix(r"C:\foo \bword\b"), "db4kbdk482");
+        assert_eq!(suffix("a\u{8}\u{c}"), "c748g7tg29");
+    }
 }

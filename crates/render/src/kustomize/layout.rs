@@ -16,16 +16,16 @@ use super::{
 };
 use crate::file::CHART;
 
-/// The folders of a source that have a kustomization, and the paths to which these refer.
+/// The directories of a source that have a kustomization, and the paths to which these refer.
 ///
-/// A folder with a kustomization covers everything below it: files there are read only when a
-/// kustomization refers to them. The topmost of these folders are rendered on their own
+/// A directory with a kustomization covers everything below it: files there are read only when a
+/// kustomization refers to them. The topmost of these directories are rendered on their own
 /// ([`Layout::roots`]), except those that other kustomizations use. A Helm chart covers everything
-/// below its folder in the same way. A clone shares all data.
+/// below its directory in the same way. A clone shares all data.
 #[derive(Clone, Debug, Default)]
 pub struct Layout {
     folders: OrdMap<SmolStr, BTreeMap<SmolStr, LayoutFacts>>,
-    /// The folders of Helm charts.
+    /// The directories of Helm charts.
     charts: OrdSet<SmolStr>,
 }
 
@@ -43,14 +43,15 @@ impl Layout {
         NAMES.contains(&path.rsplit('/').next().unwrap_or(path))
     }
 
-    /// Whether the name of a path determines how its folder is read: the file is a kustomization,
-    /// or marks the folder as a Helm chart. A chart at the top does not count, since the repository
-    /// is followed for its other files.
+    /// Whether the name of a path determines how its directory is read: the file is a
+    /// kustomization, or marks the directory as a Helm chart. A chart at the top does not count,
+    /// since the repository is followed for its other files.
     pub fn is_shaped_by(path: &str) -> bool {
         Self::is_kustomization(path) || chart_of(path).is_some()
     }
 
-    /// The folders of Helm charts; their files are read only when a kustomization refers to them.
+    /// The directories of Helm charts; their files are read only when a kustomization refers to
+    /// them.
     pub fn charts(&self) -> impl Iterator<Item = &SmolStr> {
         self.charts.iter()
     }
@@ -61,7 +62,7 @@ impl Layout {
     }
 
     /// Adds a kustomization (or a chart), or replaces the one at its path; returns whether the
-    /// folder had none before.
+    /// directory had none before.
     pub fn put(&mut self, path: &str, bytes: &[u8]) -> bool {
         if let Some(folder) = chart_of(path) {
             return self.charts.insert(folder.into()).is_none();
@@ -73,7 +74,7 @@ impl Layout {
         is_new
     }
 
-    /// Removes a kustomization (or a chart); returns whether the folder has none left.
+    /// Removes a kustomization (or a chart); returns whether the directory has none left.
     pub fn remove(&mut self, path: &str) -> bool {
         if let Some(folder) = chart_of(path) {
             return self.charts.remove(folder).is_some();
@@ -88,24 +89,24 @@ impl Layout {
         is_gone
     }
 
-    /// Whether no folder has a kustomization or is a chart.
+    /// Whether no directory has a kustomization or is a chart.
     pub fn is_empty(&self) -> bool {
         self.folders.is_empty() && self.charts.is_empty()
     }
 
-    /// Whether a file is read directly: no folder above it has a kustomization or is a chart.
+    /// Whether a file is read directly: no directory above it has a kustomization or is a chart.
     pub fn is_plain(&self, path: &str) -> bool {
         self.is_empty() || !ancestors(path).any(|folder| self.is_taken(folder))
     }
 
-    /// Whether a kustomization or chart covers everything below a folder.
+    /// Whether a kustomization or chart covers everything below a directory.
     fn is_taken(&self, folder: &str) -> bool {
         self.folders.contains_key(folder) || self.charts.contains(folder)
     }
 
-    /// The folders whose kustomizations are rendered on their own: the topmost ones, except
-    /// Components and those to which another kustomization of the source refers. A topmost folder
-    /// that none of these reaches is rendered too, so that nothing is left out silently.
+    /// The directories whose kustomizations are rendered on their own: the topmost ones, except
+    /// Components and those to which another kustomization of the source refers. A topmost
+    /// directory that none of these reaches is rendered too, so that nothing is left out silently.
     pub fn roots(&self) -> BTreeSet<SmolStr> {
         let topmost = |folder: &&SmolStr| {
             folder.is_empty() || !ancestors(folder).any(|above| self.is_taken(above))
@@ -136,13 +137,14 @@ impl Layout {
         files.is_some_and(|files| files.values().any(|facts| facts.component))
     }
 
-    /// The folders to which the kustomization of a folder refers, without the folder itself.
+    /// The directories to which the kustomization of a directory refers, without the directory
+    /// itself.
     fn names<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = &'a SmolStr> {
         let files = self.folders.get(folder).into_iter().flat_map(BTreeMap::values);
         files.flat_map(|facts| &facts.names).filter(move |name| name.as_str() != folder)
     }
 
-    /// Adds a folder, and all folders that it reaches.
+    /// Adds a directory, and all directories that it reaches.
     fn reach(&self, folder: &SmolStr, reached: &mut BTreeSet<SmolStr>) {
         let mut next = vec![folder];
         while let Some(folder) = next.pop() {
@@ -153,7 +155,7 @@ impl Layout {
     }
 }
 
-/// The folder that a path marks as a Helm chart.
+/// The directory that a path marks as a Helm chart.
 fn chart_of(path: &str) -> Option<&str> {
     path.strip_suffix(CHART)?.strip_suffix('/')
 }

@@ -135,7 +135,7 @@ fn merge(
     depth: usize,
 ) -> Result<Option<Value>, String> {
     if depth > DEPTH_MAX {
-        return Err(format!("the patch is nested deeper than {DEPTH_MAX}"));
+        return Err(format!("the patch is nested more than {DEPTH_MAX} levels deep"));
     }
     let Some(patch) = patch else { return Ok(old) };
     match (old, patch) {
@@ -149,7 +149,7 @@ fn merge(
         (Some(Value::Array(old)), Value::Array(patch)) => merge_list(old, patch, at, depth),
         (Some(Value::Object(_)), _) => Err(mismatch(at, "a map", patch)),
         (Some(Value::Array(_)), _) => Err(mismatch(at, "a list", patch)),
-        (Some(_), Value::Object(_) | Value::Array(_)) => Err(mismatch(at, "a single value", patch)),
+        (Some(_), Value::Object(_) | Value::Array(_)) => Err(mismatch(at, "a scalar", patch)),
         (Some(_), patch) => Ok(Some(patch.clone())),
     }
 }
@@ -159,7 +159,7 @@ fn mismatch(at: At, is: &str, patch: &Value) -> String {
     let patch_type = match patch {
         Value::Object(_) => "a map",
         Value::Array(_) => "a list",
-        _ => "a single value",
+        _ => "a scalar",
     };
     format!("{name} is {is} in the object and {patch_type} in the patch")
 }
@@ -193,7 +193,7 @@ fn directive(map: &Object) -> Result<Option<&str>, String> {
         Some(Value::String(word)) if ["delete", "replace", "merge"].contains(&word.as_str()) => {
             Ok(Some(word))
         }
-        Some(other) => Err(format!("unknown $patch {other}: write delete, replace or merge")),
+        Some(other) => Err(format!("unknown $patch {other}: use delete, replace or merge")),
     }
 }
 
@@ -259,22 +259,24 @@ fn merge_items(
     let mut new = Vec::new();
     for item in patch {
         let Some(map) = item.as_object() else {
-            return Err(format!("a list that is merged by {} holds maps alone", keys.join(", ")));
+            return Err(format!(
+                "a list with merge key {} must contain only maps",
+                keys.join(", ")
+            ));
         };
         if used.is_empty() || !used.iter().any(|key| map.get(*key).is_some_and(|v| !v.is_null())) {
-            return Err(format!("an item of the list has no {}, which tells it", keys.join(", ")));
+            return Err(format!("a list item is missing its merge key {}", keys.join(", ")));
         }
         match old.iter().position(|found| same(found, item, &used)) {
             Some(_) if directive(map)? == Some("replace") => {
-                return Err("$patch: replace of one item of a list is not supported: versions of \
-                            kustomize leave the item as it was; patch its fields, or replace the \
-                            whole list"
+                return Err("$patch: replace is not supported on a single list item, because some kustomize versions \
+                     leave the item unchanged; patch its fields, or replace the whole list"
                     .to_owned());
             }
             Some(at_old) if has_partial_key(&old[at_old], item, &used) => {
                 return Err(format!(
-                    "the item {} is told by {} in one of object and patch, and not in the other: \
-                     write them in both or in neither",
+                    "item {} has the merge keys {} in only one of the object and the patch: set them in both or \
+                     in neither",
                     plain(item.get(used[0]).unwrap_or(&Value::Null)),
                     used.join(" and ")
                 ));

@@ -1,11 +1,11 @@
-//! Renders kustomizations: gives the same objects as `kubectl kustomize` for a folder.
+//! Renders kustomizations: gives the same objects as `kubectl kustomize` for a directory.
 //!
-//! In: the folder of a kustomization, and access to the files of its commit by path. Out: the
-//! objects with their lines, and every problem. [`Layout`] decides which folders are rendered.
-//! Called by `gitops`, `mainstay vet` and `plan`. A base in another repository is requested
-//! like a file: the caller fetches it, or returns the reason why it cannot. No program is run, and
-//! no path leaves its repository; unsupported features are refused by name. The order of steps and
-//! their details follow the kustomize version in kubectl
+//! In: the directory of a kustomization, and access to the files of its commit by path. Out: the
+//! objects with their lines, and every problem. [`Layout`] decides which directories are rendered.
+//! Called by `gitops`, `mainstay vet` and `plan`. A base in another repository is requested like a
+//! file: the caller fetches it, or returns the reason why it cannot. No program is run, and no path
+//! leaves its repository; unsupported features are rejected by name. The order of steps and their
+//! details follow the kustomize version in kubectl
 //! (kubectl.docs.kubernetes.io/references/kustomize), and tests/kustomize compares the two.
 
 mod budget;
@@ -61,8 +61,8 @@ use super::{FileResult, file as plain};
 pub enum PathContent {
     /// A file, with its bytes.
     File(Arc<[u8]>),
-    /// A folder.
-    Folder,
+    /// A directory.
+    SourceDirectory,
     /// The path does not exist.
     Nothing,
     /// The path cannot be read, with the reason: a link, or a file that is too large.
@@ -72,8 +72,8 @@ pub enum PathContent {
 /// Gives access to the files of one commit, by path. The implementor also learns on which paths a
 /// rendering depends.
 pub trait Files {
-    /// The content of a path. `/` separates its parts, and the empty path is the top of the
-    /// repository. A path may lead into another repository, which [`RemoteBase::of`] finds out.
+    /// The content of a path. `/` separates its parts, and the empty path is the repository root. A
+    /// path may lead into another repository, which [`RemoteBase::of`] finds out.
     fn find(&mut self, path: &str) -> PathContent;
 }
 
@@ -103,16 +103,16 @@ impl Files for MemoryFiles<'_> {
         let prefix = folders::join(path, "");
         let first = self.0.range(prefix.as_str()..).next();
         match path.is_empty() || first.is_some_and(|(found, _)| found.starts_with(&prefix)) {
-            true => PathContent::Folder,
+            true => PathContent::SourceDirectory,
             false if !self.has_repository_of(path) => {
-                PathContent::Unusable("is in another repository, and nothing of it is here".into())
+                PathContent::Unusable("is in another repository, which has not been fetched".into())
             }
             false => PathContent::Nothing,
         }
     }
 }
 
-/// Renders the kustomization of a folder with everything that it refers to.
+/// Renders the kustomization of a directory with everything that it refers to.
 ///
 /// The result depends only on the paths that are requested from `files`. A kustomization with
 /// problems gives no objects, since a part of them would not be what its author wrote.
@@ -120,14 +120,14 @@ pub fn render_kustomization(folder: &str, files: &mut dyn Files) -> FileResult {
     render_within(folder, files, &mut Budget::default())
 }
 
-/// As [`render_kustomization`], for one of several kustomizations of a commit: the rendering stops
-/// with a problem when `budget` is used up.
+/// Like [`render_kustomization`], for one of several kustomizations of a commit: the rendering
+/// stops with a problem when `budget` is used up.
 pub fn render_within(folder: &str, files: &mut dyn Files, budget: &mut Budget) -> FileResult {
     let path = folders::join(folder, name_in(folder, files));
     let mut result = FileResult { path, built: true, ..FileResult::default() };
     if !budget.is_exceeded() && is_component(&result.path, files) {
-        let message = "this Component is named by no kustomization of the source: nothing of it \
-                       is read";
+        let message =
+            "this Component is ignored because no kustomization in the source references it";
         let (file, line) = (result.path.clone(), 1);
         result.warnings.push(Problem { file, line, field: "kind".into(), message: message.into() });
         return result;
@@ -145,8 +145,8 @@ pub fn render_within(folder: &str, files: &mut dyn Files, budget: &mut Budget) -
     result
 }
 
-/// The objects of a folder's kustomization before defaults and validation; for tests that compare
-/// them.
+/// The objects of a directory's kustomization before defaults and validation; for tests that
+/// compare them.
 ///
 /// # Errors
 ///
@@ -159,7 +159,7 @@ pub fn build_values(folder: &str, files: &mut dyn Files) -> Result<Vec<Value>, V
     }
 }
 
-/// The file name of the kustomization in a folder.
+/// The file name of the kustomization in a directory.
 fn name_in(folder: &str, files: &mut dyn Files) -> &'static str {
     let is_there =
         |name: &&&str| matches!(files.find(&folders::join(folder, name)), PathContent::File(_));
@@ -172,8 +172,7 @@ fn is_component(path: &str, files: &mut dyn Files) -> bool {
     file::Kustomization::read(Arc::new(source)).is_ok_and(|file| file.is_component())
 }
 
-/// Admits the objects by their kinds; problems are reported at the lines from which the objects
-/// come.
+/// Validates the objects by kind; problems are reported at the lines that the objects come from.
 fn admit(set: Vec<resource::Resource>, result: &mut FileResult) {
     let sources: Vec<Arc<resource::Source>> =
         set.iter().map(|resource| resource.position.source.clone()).collect();
@@ -185,11 +184,11 @@ fn admit(set: Vec<resource::Resource>, result: &mut FileResult) {
     for (resource, source) in set.into_iter().zip(&sources) {
         let reader = &readers[source.path.as_str()];
         let resource::FilePosition { document, prefix, line, .. } = resource.position;
-        let spot = plain::Spot { document, prefix, line, reader };
-        plain::read_object(&spot, resource.value, result);
+        let object_position = plain::ObjectPosition { document, prefix, line, reader };
+        plain::read_object(&object_position, resource.value, result);
     }
     plain::check_seals(result);
-    let built = format!(" (as {} makes it)", result.path);
+    let built = format!(" (as rendered by {})", result.path);
     for problem in result.problems.iter_mut().chain(&mut result.warnings) {
         problem.message.push_str(&built);
     }

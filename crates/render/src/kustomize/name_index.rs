@@ -9,14 +9,14 @@ use super::resource::Resource;
 /// objects leave the list when this value is dropped.
 pub(super) struct NameIndex<'a> {
     set: &'a mut Vec<Resource>,
-    /// Every present or earlier name with the position of its object. It is built for the second
+    /// Every current or earlier name with the position of its object. It is built for the second
     /// search, because one scan is cheaper than building it.
     names: Option<BTreeSet<(String, usize)>>,
     has_searched: bool,
     deleted: BTreeSet<usize>,
 }
 
-/// A condition that the present or an earlier name of an object must meet.
+/// A condition that the current or an earlier name of an object must meet.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum NameFilter<'a> {
     Exact(&'a str),

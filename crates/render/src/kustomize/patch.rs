@@ -33,8 +33,8 @@ impl Patch {
                 let patch = |value: Value| {
                     let patch = Resource::new(value, position.clone());
                     match patch.kind().is_empty() || patch.name().is_empty() {
-                        true => Err("a patch is a list of operations, or an object with \
-                                     apiVersion, kind and metadata.name"
+                        true => Err("a patch must be a list of operations, or an object with apiVersion, kind and \
+                             metadata.name"
                             .to_owned()),
                         false => Ok(patch),
                     }
@@ -66,9 +66,9 @@ pub(super) fn apply(
     budget: &mut Budget,
 ) -> Result<(), String> {
     match (patch, target) {
-        (Patch::Json(_), None) => Err("a list of operations needs a target: say which objects it \
-                                       changes"
-            .to_owned()),
+        (Patch::Json(_), None) => {
+            Err("a JSON patch requires a target: specify the objects to patch".to_owned())
+        }
         (Patch::Json(operations), Some(target)) => {
             select(set, target, budget)?.into_iter().try_for_each(|position| {
                 set.change(position, |resource| {
@@ -79,7 +79,9 @@ pub(super) fn apply(
         }
         (Patch::Merge(patches), Some(target)) => {
             let [patch] = patches.as_slice() else {
-                return Err("with a target there is one patch to an entry: divide it".to_owned());
+                return Err(
+                    "an entry with a target can contain only one patch: split it".to_owned()
+                );
             };
             let positions = select(set, target, budget)?;
             merge_into(set, &positions, patch, options, budget)
@@ -116,13 +118,13 @@ fn merge_one(
     positions.retain(|position| set.get(*position).has_id(&wanted));
     match positions.len() {
         0 => Err(format!(
-            "there is no {} of {:?} to patch: kind, apiVersion, name and namespace must be those \
-             of the object",
+            "patch target {} with apiVersion {:?} not found: kind, apiVersion, name and namespace must match the \
+             object",
             patch.shown(),
             patch.api_version()
         )),
         1 => merge_into(set, &positions, patch, options, budget),
-        n => Err(format!("there are {n} of {}: add a target", patch.shown())),
+        n => Err(format!("found {n} matches for {}: add a target", patch.shown())),
     }
 }
 
@@ -186,10 +188,10 @@ pub(super) fn json_only(
     budget: &mut Budget,
 ) -> Result<(), String> {
     let Patch::Json(operations) = patch else {
-        return Err("a patch of patchesJson6902 is a list of operations".to_owned());
+        return Err("a patch in patchesJson6902 must be a list of operations".to_owned());
     };
     let Some(target) = target.filter(|target| !target.name.is_empty()) else {
-        return Err("the target needs a name".to_owned());
+        return Err("the target requires a name".to_owned());
     };
     let mut positions = select(set, target, budget)?.into_iter();
     positions.try_for_each(|at| set.change(at, |resource| json(resource, operations, budget)))

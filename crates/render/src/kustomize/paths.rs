@@ -4,8 +4,8 @@ use serde_json::{Map, Value};
 
 use super::{resource::Resource, specs::Spec};
 
-/// Deepest path that is followed, and deepest object that is created; parsed files have the same
-/// limit.
+/// Maximum depth of a path that is followed, and of an object that is created; parsed files have
+/// the same limit.
 pub(super) const DEPTH_MAX: usize = 64;
 
 /// The kind of value that is created for a missing field.
@@ -38,11 +38,11 @@ pub(super) fn visit(
         .map_err(|message| format!("{}: {message}", parts.join(".")))
 }
 
-/// Refuses a value that is nested too deep.
+/// Rejects a value that is nested too deep.
 pub(super) fn bounded(depth: usize) -> Result<(), String> {
     match depth <= DEPTH_MAX {
         true => Ok(()),
-        false => Err(format!("it is deeper than {DEPTH_MAX}")),
+        false => Err(format!("nested more than {DEPTH_MAX} levels deep")),
     }
 }
 
@@ -97,7 +97,7 @@ impl Walk {
                 items.iter_mut().try_for_each(|item| self.value(item, parts, set))
             }
             Value::Object(map) => self.field(map, part, rest, set),
-            _ => Err(format!("there is a single value where {part:?} is looked for")),
+            _ => Err(format!("cannot look up {part:?} in a scalar")),
         }
     }
 

@@ -11,7 +11,7 @@ use super::{
     tables::Tables,
 };
 
-/// Updates every reference to the present name of its object. Returns the ambiguous references: the
+/// Updates every reference to the current name of its object. Returns the ambiguous references: the
 /// number of the referring object, and the reason.
 pub(super) fn update(set: &mut [Resource], tables: &Tables) -> Vec<(usize, String)> {
     let known: Vec<Referent> = set.iter().map(Referent::of).collect();
@@ -226,7 +226,7 @@ impl Reference<'_> {
             [first, rest @ ..] => match rest.iter().find(|other| !one(first, other)) {
                 None => Ok(Some(first)),
                 Some(other) => Err(format!(
-                    "{old:?} may be {} {:?} or {:?}: give them names of their own",
+                    "{old:?} is ambiguous and could refer to {} {:?} or {:?}: give them distinct names",
                     first.now.kind, first.name, other.name
                 )),
             },

@@ -13,7 +13,7 @@ const REFERENCE: &str = "?ref=";
 /// The host whose addresses may be written without a scheme.
 const GITHUB: &str = "github.com";
 
-/// The endings of manifest files.
+/// The extensions of manifest files.
 const ENDINGS: [&str; 3] = [".yaml", ".yml", ".json"];
 
 /// A repository to which a kustomization refers, at one commit; or a single file at an address.
@@ -43,14 +43,14 @@ impl RemoteBase {
         let Some((host, path)) = host_and_path(address) else {
             return match query.contains("ref=") {
                 false => Ok(None),
-                true => Err(format!("{reference:?} names no host: write https://host/path?ref=…")),
+                true => Err(format!("{reference:?} has no host: use https://host/path?ref=…")),
             };
         };
         if names_file(&host, path, query) {
             return Ok(Some((Self { url: reference.to_owned(), reference: None }, String::new())));
         }
-        let (repository, folder) = repository_and_folder(&host, path).ok_or_else(|| {
-            format!("{reference:?} names no repository: write https://host/team/app//folder?ref=…")
+        let (repository, folder) = split_repository_path(&host, path).ok_or_else(|| {
+            format!("{reference:?} does not specify a repository: use https://host/team/app//directory?ref=…")
         })?;
         let named = |name: &str| {
             let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
@@ -59,15 +59,13 @@ impl RemoteBase {
         let at = named("ref").or_else(|| named("version")).unwrap_or_default();
         let odd = |c: char| c.is_whitespace() || c.is_control() || "?*[\\~^:".contains(c);
         if at.contains(odd) || at.contains(INSIDE) {
-            return Err(format!(
-                "{at:?} names neither a tag nor a commit: write ref=<tag or commit>"
-            ));
+            return Err(format!("{at:?} is not a tag or a commit: use ref=<tag or commit>"));
         }
         let url = format!("{host}{repository}");
         Ok(Some((Self { url, reference: Some(at.to_owned()) }, folder.to_owned())))
     }
 
-    /// The path of the repository's top folder, or of the file.
+    /// The path of the repository's top directory, or of the file.
     pub(super) fn top(&self) -> String {
         match self.reference {
             Some(_) => format!("{self}{INSIDE}"),
@@ -75,14 +73,14 @@ impl RemoteBase {
         }
     }
 
-    /// Parses a base that is written without a folder.
+    /// Parses a base that is written without a directory.
     pub fn named(text: &str) -> Option<Self> {
         let end = if text.contains(REFERENCE) { INSIDE } else { "" };
         Self::of(&format!("{text}{end}")).map(|(base, _)| base)
     }
 }
 
-/// Writes the base as in a kustomization, without a folder.
+/// Writes the base as in a kustomization, without a directory.
 impl std::fmt::Display for RemoteBase {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.reference {
@@ -138,9 +136,9 @@ fn host_and_path(address: &str) -> Option<(String, &str)> {
     }
 }
 
-/// Splits a path into the repository and the folder in it. Like kustomize, it looks for the marks
-/// that people write, and without a mark it takes an owner and a name as the repository.
-fn repository_and_folder<'a>(host: &str, path: &'a str) -> Option<(&'a str, &'a str)> {
+/// Splits a path into the repository and the directory in it. Like kustomize, it looks for the
+/// marks that people write, and without a mark it takes an owner and a name as the repository.
+fn split_repository_path<'a>(host: &str, path: &'a str) -> Option<(&'a str, &'a str)> {
     const AZURE: &str = "_git/";
     const SUFFIX: &str = ".git";
     let (repository, folder) = if let Some(at) = path.find(AZURE) {
@@ -163,7 +161,8 @@ fn repository_and_folder<'a>(host: &str, path: &'a str) -> Option<(&'a str, &'a 
 }
 
 /// Whether a reference begins with the name of a host, in a form that kustomize accepts only with a
-/// scheme. A folder may have such a name too, so this is checked only when there is no such folder.
+/// scheme. A directory may have such a name too, so this is checked only when there is no such
+/// directory.
 pub(super) fn names_host(reference: &str) -> bool {
     let (host, rest) = reference.split_once('/').unwrap_or((reference, ""));
     let is_host = host.contains('.') && host.split('.').all(|part| !part.is_empty());

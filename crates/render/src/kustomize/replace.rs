@@ -18,11 +18,11 @@ use crate::yaml;
 /// The field that is used when a replacement names none.
 const NAME: &str = "metadata.name";
 
-/// Most bytes of a value that is copied, 1 MiB: an object cannot be larger, and a value that is
-/// added to itself again and again would double each time.
+/// Maximum number of bytes of a value that is copied, 1 MiB: an object cannot be larger, and a
+/// value that is added to itself again and again would double each time.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// Most compiled conditions that one target keeps for its next object.
+/// Maximum number of compiled conditions that one target keeps for its next object.
 const EXPRESSIONS_KEPT_MAX: usize = 16;
 
 /// Applies one replacement.
@@ -33,7 +33,7 @@ pub(super) fn apply(
 ) -> Result<(), String> {
     let Some(source) = replacement.source.as_ref().filter(|_| !replacement.targets.is_empty())
     else {
-        return Err("a replacement needs a source and at least one target".to_owned());
+        return Err("a replacement requires a source and at least one target".to_owned());
     };
     let value = taken(set, source)?;
     replacement.targets.iter().try_for_each(|target| put(set, &value, target, budget))
@@ -50,10 +50,13 @@ fn taken(set: &[Resource], source: &From) -> Result<Value, String> {
     let mut meant = set.iter().filter(is_meant);
     let shown = || format!("{} {:?}", source.kind, source.name);
     let Some(found) = meant.next() else {
-        return Err(format!("there is no {} to take a value from", shown()));
+        return Err(format!("replacement source {} not found", shown()));
     };
     if meant.next().is_some() {
-        return Err(format!("there are several of {}: say kind, name and namespace", shown()));
+        return Err(format!(
+            "found multiple matches for {}: specify kind, name and namespace",
+            shown()
+        ));
     }
     let path = if source.field_path.is_empty() { NAME } else { &source.field_path };
     let value = lookup(&found.value, &parts(path)).filter(|value| !is_nothing(value));
@@ -63,11 +66,11 @@ fn taken(set: &[Resource], source: &From) -> Result<Value, String> {
     if source.options.delimiter.is_empty() {
         return Ok(value.clone());
     }
-    let text = scalar(value).ok_or("a delimiter divides a single value, and this is none")?;
+    let text = scalar(value).ok_or("a delimiter can only be used with a scalar value")?;
     let index = usize::try_from(source.options.index).ok();
     let part = index.and_then(|index| text.split(&source.options.delimiter).nth(index));
     part.map(Value::from)
-        .ok_or_else(|| format!("index {} is beyond the parts of {text:?}", source.options.index))
+        .ok_or_else(|| format!("index {} is out of range for {text:?}", source.options.index))
 }
 
 /// The value at a path of an object; `None` when it is missing or empty.
@@ -160,7 +163,7 @@ fn put(
 ) -> Result<(), String> {
     budget.work(set.len() * (1 + target.reject.len()))?;
     let Some(select) = &target.select else {
-        return Err("a target needs select: say which objects".to_owned());
+        return Err("a target requires select: specify the objects to change".to_owned());
     };
     let (exact, marks) = (Exact::of(select), Marks::new(select)?);
     let rejects: Vec<(Exact<'_>, Marks)> = target
@@ -210,7 +213,7 @@ fn put_field(
     let times = walk.value(object, &parts, false)?;
     paths::bounded(paths::depth(object))?;
     match times {
-        0 => Err(format!("there is no field {field:?}: set create: true, or mend the path")),
+        0 => Err(format!("field {field:?} not found: set create: true, or fix the path")),
         _ => Ok(()),
     }
 }
@@ -241,10 +244,10 @@ impl Walk<'_> {
             ("*", Value::Array(items)) => {
                 items.iter_mut().try_fold(0, |n, item| Ok(n + self.value(item, rest, fresh)?))
             }
-            ("*", _) => Err("'*' stands for the items of a list, and this is none".to_owned()),
+            ("*", _) => Err("'*' can only be used on a list".to_owned()),
             (_, Value::Object(map)) => self.field(map, part, rest, fresh),
             (_, Value::Null) => Ok(0),
-            (part, _) => Err(format!("there is no map where {part:?} is looked for")),
+            (part, _) => Err(format!("cannot look up {part:?}: the value is not a map")),
         }
     }
 
@@ -282,7 +285,7 @@ impl Walk<'_> {
         mut fresh: bool,
     ) -> Result<usize, String> {
         let Value::Array(items) = here else {
-            return Err(format!("there is no list where item {at} is looked for"));
+            return Err(format!("cannot look up item {at}: the value is not a list"));
         };
         if let Some(made) = self.part(rest).filter(|_| items.len() == at) {
             items.push(made);
@@ -299,7 +302,8 @@ impl Walk<'_> {
             return Ok(regex.clone());
         }
         let regex = expression::compile(pattern, self.budget)?;
-        let regex = regex.ok_or_else(|| format!("{pattern:?} is not a regular expression"))?;
+        let regex =
+            regex.ok_or_else(|| format!("{pattern:?} is not a valid regular expression"))?;
         if self.expressions.len() < EXPRESSIONS_KEPT_MAX {
             self.expressions.insert(pattern.to_owned(), regex.clone());
         }
@@ -315,7 +319,7 @@ impl Walk<'_> {
         fresh: bool,
     ) -> Result<usize, String> {
         let Value::Array(items) = here else {
-            return Err(format!("there is no list where [{key}={pattern}] is looked for"));
+            return Err(format!("cannot look up [{key}={pattern}]: the value is not a list"));
         };
         let regex = self.expression(pattern)?;
         let fits = |item: &Value| {
@@ -353,7 +357,7 @@ impl Walk<'_> {
                     *here = self.value.clone();
                     Ok(())
                 }
-                _ => Err("a delimiter divides a single value, and this is none".to_owned()),
+                _ => Err("a delimiter can only be used with a scalar value".to_owned()),
             };
         };
         let Some(mut text) = scalar(self.value) else {
@@ -362,14 +366,14 @@ impl Walk<'_> {
                     *here = self.value.clone();
                     Ok(())
                 }
-                false => Err("a map or a list cannot stand in place of a single value".to_owned()),
+                false => Err("cannot replace a scalar with a map or a list".to_owned()),
             };
         };
         if !delimiter.is_empty() {
             text = spliced(&old, &text, delimiter, self.options.index);
         }
         if text.len() > VALUE_BYTES_MAX {
-            return Err(format!("the value grows beyond {VALUE_BYTES_MAX} bytes"));
+            return Err(format!("the value would exceed {VALUE_BYTES_MAX} bytes"));
         }
         assign(here, text, fresh)
     }
@@ -395,12 +399,12 @@ fn assign(here: &mut Value, text: String, fresh: bool) -> Result<(), String> {
         Value::Number(_) => Some(
             read()
                 .filter(Value::is_number)
-                .ok_or_else(|| format!("{text:?} cannot stand in place of a number"))?,
+                .ok_or_else(|| format!("cannot replace a number with {text:?}"))?,
         ),
         Value::Bool(_) => Some(
             read()
                 .filter(Value::is_boolean)
-                .ok_or_else(|| format!("{text:?} cannot stand in place of true or false"))?,
+                .ok_or_else(|| format!("cannot replace a boolean with {text:?}"))?,
         ),
         _ => None,
     };

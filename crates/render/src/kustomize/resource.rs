@@ -98,7 +98,7 @@ pub(super) struct Resource {
 /// One kustomization that changed an object, and the object's state in it.
 #[derive(Clone, Debug)]
 pub(crate) struct Stage {
-    /// The folder of the kustomization.
+    /// The directory of the kustomization.
     pub(crate) folder: String,
     /// The file of the kustomization.
     pub(super) source: Arc<Source>,
@@ -214,7 +214,7 @@ impl Resource {
         self.earlier.iter().map(|e| e.name.as_str()).collect()
     }
 
-    /// Records the present identity, before it changes.
+    /// Records the current identity, before it changes.
     pub(super) fn remember(&mut self) {
         self.earlier.push(Earlier {
             kind: self.kind().to_owned(),

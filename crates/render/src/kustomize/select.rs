@@ -56,7 +56,7 @@ impl Matcher {
         })
     }
 
-    /// Whether an object is selected, by its original name or its present one.
+    /// Whether an object is selected, by its original name or its current one.
     pub(super) fn matches(&self, resource: &Resource) -> bool {
         let fits = |wanted: &Option<Pattern>, texts: &[&str]| {
             wanted.as_ref().is_none_or(|pattern| texts.iter().any(|text| pattern.is_match(text)))
@@ -81,7 +81,7 @@ fn whole(pattern: &str, budget: &mut Budget) -> Result<Option<Pattern>, String> 
     }
     match expression::compile(&format!("^(?:{pattern})$"), budget)? {
         Some(regex) => Ok(Some(Pattern::Expression(regex))),
-        None => Err(format!("{pattern:?} is not a regular expression")),
+        None => Err(format!("{pattern:?} is not a valid regular expression")),
     }
 }
 
@@ -126,7 +126,7 @@ fn labels(map: &Map<String, Value>) -> Labels {
     map.iter().map(text).collect()
 }
 
-/// Exact conditions on the present or an earlier identity of an object, for replacements.
+/// Exact conditions on the current or an earlier identity of an object, for replacements.
 pub(super) struct Exact<'a> {
     pub(super) gvk: Gvk<'a>,
     pub(super) name: &'a str,

@@ -109,7 +109,7 @@ pub(super) const NAMESPACES: &[Spec<'_>] = &[
 /// The fields with the object's own name.
 pub(super) const OWN_NAMES: &[Spec<'_>] = &[any("metadata/name")];
 
-/// The fields with the number of pods.
+/// The fields with the replica count.
 pub(super) const REPLICAS: &[Spec<'_>] = &[
     of("", "Deployment", "spec/replicas", true),
     of("", "ReplicationController", "spec/replicas", true),
@@ -151,7 +151,7 @@ const CRON_JOB: Template<'_> = ("CronJob", "spec/jobTemplate/spec/template/spec"
 /// is not among them.
 const WITH_DATA: &[Template<'_>] =
     &[POD, POD_TEMPLATE, DEPLOYMENT, REPLICA_SET, DAEMON_SET, STATEFUL_SET, JOB, CRON_JOB];
-/// Kinds in whose pod specs the names of service accounts, claims and priority classes are updated;
+/// Kinds in whose pod specs the names of service accounts, PVCs and priority classes are updated;
 /// ReplicaSet is not among them.
 const WITH_ACCOUNT: &[Template<'_>] =
     &[POD, STATEFUL_SET, DEPLOYMENT, CONTROLLER, CRON_JOB, JOB, DAEMON_SET];

@@ -9,8 +9,8 @@ use super::{
     specs::{self, Spec},
 };
 
-/// Most fields that may be added, or that one transformer may name: each field is searched in every
-/// object.
+/// Maximum number of fields that may be added, or that one transformer may name: each field is
+/// searched in every object.
 pub(super) const FIELDS_MAX: usize = 1000;
 
 /// Fields in addition to the built-in ones.
@@ -68,7 +68,7 @@ impl Tables {
     /// Adds the fields that are not there yet, unless there are too many.
     pub(super) fn add(&mut self, more: Self) -> Result<(), String> {
         if self.count() + more.count() > FIELDS_MAX {
-            return Err(format!("more than {FIELDS_MAX} fields are added: name fewer"));
+            return Err(format!("more than {FIELDS_MAX} fields are added: list fewer"));
         }
         fn join<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
             for one in more {

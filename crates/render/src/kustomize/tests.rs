@@ -1,5 +1,5 @@
-//! Properties that tests/kustomize does not compare with kubectl: the rendered folders, the origins
-//! of objects, and the limits.
+//! Properties that tests/kustomize does not compare with kubectl: the rendered directories, the
+//! origins of objects, and the limits.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,8 @@ fn check(files: &[(&str, &str)], expected: Expect) {
     expected.assert_eq(&text);
 }
 
-/// What must not happen: a base that is rendered by itself, or a folder that is silently left out.
+/// What must not happen: a base that is rendered by itself, or a directory that is silently left
+/// out.
 #[test]
 fn only_kustomizations_not_included_by_others_are_rendered_as_roots() {
     let roots = |files: &[(&str, &str)]| {
@@ -50,7 +51,7 @@ fn only_kustomizations_not_included_by_others_are_rendered_as_roots() {
             ],
             "prod test",
         ),
-        // Folders below a kustomization belong to it.
+        // Directories below a kustomization belong to it.
         (
             vec![
                 ("app/kustomization.yaml", "resources: [web]"),
@@ -59,7 +60,8 @@ fn only_kustomizations_not_included_by_others_are_rendered_as_roots() {
             ],
             "app",
         ),
-        // A folder that is named only by a folder which is not rendered: it is rendered itself.
+        // A directory that is named only by a directory which is not rendered: it is rendered
+        // itself.
         (
             vec![
                 ("app/kustomization.yaml", "resources: [x.yaml]"),
@@ -136,10 +138,10 @@ fn errors_point_to_the_file_and_line_that_define_the_object() {
             ("part/kustomization.yaml", "kind: Component\nnamePrefix: a-\n"),
         ],
         expect![[r#"
-            problem base/a.yaml:5: data.x: expected string, found integer: put it in quotes (as one/kustomization.yaml makes it)
-            problem base/kustomization.yaml:3: metadata.name: Invalid value: "UPPER-one-8226t8dd99": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*') (as one/kustomization.yaml makes it)
-            problem two/kustomization.yaml:1: resources[1]: there is no file or folder gone in the repository
-            warning part/kustomization.yaml:1: kind: this Component is named by no kustomization of the source: nothing of it is read
+            problem base/a.yaml:5: data.x: expected string, found integer: put it in quotes (as rendered by one/kustomization.yaml)
+            problem base/kustomization.yaml:3: metadata.name: Invalid value: "UPPER-one-8226t8dd99": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*') (as rendered by one/kustomization.yaml)
+            problem two/kustomization.yaml:1: resources[1]: file or directory gone not found in the repository
+            warning part/kustomization.yaml:1: kind: this Component is ignored because no kustomization in the source references it
         "#]],
     );
 }
@@ -170,19 +172,19 @@ fn kustomize_build_enforces_size_and_depth_limits() {
     // A long chain of bases.
     let mut chain = vec![at("0", "resources: []".to_owned())];
     chain.extend((1..50).map(|i| at(&i.to_string(), format!("resources: [../{}]", i - 1))));
-    assert!(refused(chain, "49").contains("more than 32 kustomizations name each other"));
+    assert!(refused(chain, "49").contains("kustomizations are nested more than 32 levels deep"));
     // One long text that is added to many objects.
     let all = ("all.yaml".to_owned(), many(5000));
     let long = "x".repeat(100_000);
     for (field, message) in [
-        (format!("commonAnnotations: {{a: {long}}}"), "grow by more than"),
+        (format!("commonAnnotations: {{a: {long}}}"), "expand by more than"),
         (format!("namePrefix: {long}"), "longer than 253 bytes"),
         (
             format!(
                 "patches:\n- target: {{kind: ConfigMap}}\n  patch: '[{{\"op\": \"add\", \"path\": \
                  \"/data\", \"value\": {{\"a\": \"{long}\"}}}}]'"
             ),
-            "grow by more than",
+            "expand by more than",
         ),
     ] {
         let top = ("kustomization.yaml".to_owned(), format!("resources: [all.yaml]\n{field}\n"));
@@ -195,7 +197,7 @@ fn kustomize_build_enforces_size_and_depth_limits() {
     let own = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, annotations: {a: x}}\n";
     let top = format!("resources: [a.yaml]\nreplacements:\n{}", double.repeat(40));
     let files = vec![("a.yaml".to_owned(), own.to_owned()), ("kustomization.yaml".to_owned(), top)];
-    assert!(refused(files, "").contains("grows beyond"));
+    assert!(refused(files, "").contains("the value would exceed"));
     // A patch operation that copies.
     let copy = |i: usize| format!("- {{op: copy, from: /data, path: /data/x{i}}}\n");
     let copies: String = (0..40).map(copy).collect();
@@ -218,14 +220,14 @@ fn kustomize_build_enforces_size_and_depth_limits() {
     ] {
         let top = ("kustomization.yaml".to_owned(), format!("resources: [a.yaml]\n{field}\n"));
         let files = vec![("a.yaml".to_owned(), MAP.to_owned()), top];
-        assert!(refused(files, "").contains("deeper than 64"), "{}", &field[..20]);
+        assert!(refused(files, "").contains("nested more than 64 levels deep"), "{}", &field[..20]);
     }
     let deeper: String = (0..500)
         .map(|i| format!("- {{op: add, path: /data{}, value: {{x: {{}}}}}}\n", "/x".repeat(i)))
         .collect();
     let files = [("a.yaml", data.as_str()), ("p.yaml", &deeper), ("kustomization.yaml", top)];
     let files = files.map(|(path, text)| (path.to_owned(), text.to_owned()));
-    assert!(refused(files.to_vec(), "").contains("deeper than 64"));
+    assert!(refused(files.to_vec(), "").contains("exceeds the maximum nesting depth of 64"));
 }
 
 /// What must not happen: a result that depends on a path that was not requested.
@@ -272,8 +274,8 @@ const DEPLOYMENT: &str = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name
                           selector: {matchLabels: {app: web}}\n  template:\n    metadata: {labels: \
                           {app: web}}\n    spec: {containers: [{name: web, image: nginx:1.25}]}\n";
 
-/// A base from another repository is built like a local folder, and cannot refer to files outside
-/// of its own repository.
+/// A base from another repository is built like a local directory, and cannot refer to files
+/// outside of its own repository.
 #[test]
 fn remote_base_is_built_and_cannot_escape_its_repository() {
     check(
@@ -306,9 +308,9 @@ fn remote_base_is_built_and_cannot_escape_its_repository() {
             ("https://github.com/o/r?ref=v1//a.yaml", MAP),
         ],
         expect![[r#"
-            problem https://github.com/o/r?ref=v1//kustomization.yaml:1: resources[0]: "../base" leads out of the repository
-            problem https://github.com/o/r?ref=v1//kustomization.yaml:1: resources[2]: "/a" is not a path from this folder: write a relative path
-            problem https://github.com/o/r?ref=v1//kustomization.yaml:1: resources[3]: "file:///srv/a?ref=v1" is a folder of a machine, named from elsewhere
+            problem https://github.com/o/r?ref=v1//kustomization.yaml:1: resources[0]: "../base" points outside the repository
+            problem https://github.com/o/r?ref=v1//kustomization.yaml:1: resources[2]: "/a" is not relative to this directory: use a relative path
+            problem https://github.com/o/r?ref=v1//kustomization.yaml:1: resources[3]: "file:///srv/a?ref=v1" is a local directory, which a remote base cannot reference
         "#]],
     );
 }
@@ -330,7 +332,7 @@ fn a_missing_base_is_one_problem() {
     check(
         &[("kustomization.yaml", &file), ("a.yaml", MAP)],
         expect![[r#"
-            problem kustomization.yaml:1: resources[0]: https://github.com/o/r?ref=v1// is in another repository, and nothing of it is here
+            problem kustomization.yaml:1: resources[0]: https://github.com/o/r?ref=v1// is in another repository, which has not been fetched
         "#]],
     );
     let file = file.replace(
@@ -340,8 +342,8 @@ fn a_missing_base_is_one_problem() {
     check(
         &[("kustomization.yaml", &file), ("a.yaml", MAP)],
         expect![[r#"
-            problem kustomization.yaml:2: components[0]: https://github.com/o/r?ref=v1// is in another repository, and nothing of it is here
-            problem kustomization.yaml:7: configMapGenerator[0]: there is no ConfigMap "b" to merge with or to replace
+            problem kustomization.yaml:2: components[0]: https://github.com/o/r?ref=v1// is in another repository, which has not been fetched
+            problem kustomization.yaml:7: configMapGenerator[0]: cannot merge or replace ConfigMap "b": it does not exist
         "#]],
     );
 }
@@ -372,7 +374,7 @@ fn generators_and_bases_of_all_kustomizations_share_one_budget() {
     let problems = render_within("many", &mut files, &mut budget).problems;
     let [problem] = problems.as_slice() else { panic!("{problems:?}") };
     assert!(problem.field.starts_with("configMapGenerator["), "{problem}");
-    assert!(problem.message.contains("grow by more than") && budget.is_exceeded(), "{problem}");
+    assert!(problem.message.contains("expand by more than") && budget.is_exceeded(), "{problem}");
     let next = render_within("overlay", &mut files, &mut Budget::after(budget.total()));
     assert!(next.objects.is_empty() && next.problems.len() == 1, "{next:?}");
 }
@@ -407,7 +409,7 @@ fn a_value_is_counted_for_each_field_before_it_is_written() {
         let top = format!("resources: [a.yaml]\n{step}\n");
         let files = [("a.yaml", object.as_bytes()), ("kustomization.yaml", top.as_bytes())];
         let problems = build_values("", &mut MemoryFiles::from_iter(files)).unwrap_err();
-        assert!(problems[0].message.contains("grow by more than"), "{problems:?}");
+        assert!(problems[0].message.contains("expand by more than"), "{problems:?}");
     }
 }
 

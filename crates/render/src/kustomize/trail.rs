@@ -44,7 +44,7 @@ pub(crate) struct Entry {
     pub(crate) is_json: bool,
 }
 
-/// Finds the trail of the object that `is_meant` selects, in the kustomization of a folder.
+/// Finds the trail of the object that `is_meant` selects, in the kustomization of a directory.
 pub(crate) fn trail(
     folder: &str,
     files: &mut dyn Files,

@@ -59,7 +59,9 @@ fn default_subjects(
 fn distinct(set: &[Resource]) -> Result<(), String> {
     let mut known = std::collections::BTreeSet::new();
     match set.iter().find(|resource| !known.insert(resource.id())) {
-        Some(twice) => Err(format!("with this namespace there are two of {}", twice.shown())),
+        Some(twice) => {
+            Err(format!("setting this namespace results in duplicates of {}", twice.shown()))
+        }
         None => Ok(()),
     }
 }
@@ -153,7 +155,7 @@ pub(super) fn put(
                 if value.is_null() {
                     *value = Value::Object(Map::new());
                 }
-                let map = value.as_object_mut().ok_or("there is no map")?;
+                let map = value.as_object_mut().ok_or("expected a map")?;
                 map.extend(texts.iter().map(|(name, text)| (name.clone(), text.clone().into())));
                 Ok(())
             })?;
@@ -162,7 +164,7 @@ pub(super) fn put(
     Ok(())
 }
 
-/// Sets the number of pods of the objects that have or had a certain name.
+/// Sets the replica count of the objects that have or had a certain name.
 pub(super) fn replicas(
     set: &mut [Resource],
     replica: &Replica,
@@ -185,7 +187,7 @@ pub(super) fn replicas(
     match found {
         true => Ok(()),
         false => Err(format!(
-            "there is no Deployment, StatefulSet, ReplicaSet or ReplicationController {:?}",
+            "no Deployment, StatefulSet, ReplicaSet or ReplicationController named {:?} found",
             replica.name
         )),
     }
@@ -199,13 +201,13 @@ pub(super) fn image(
     budget: &mut Budget,
 ) -> Result<(), String> {
     if !image.tag_suffix.is_empty() {
-        let text = "tagSuffix is not supported: versions of kustomize disagree whether it is added \
-                    once or twice; write newTag";
+        let text = "tagSuffix is not supported, because kustomize versions differ on whether it is added once or twice; \
+             use newTag";
         return Err(text.to_owned());
     }
     let pattern = format!("^{}(:[a-zA-Z0-9_.{{}}-]*)?(@sha256:[a-zA-Z0-9_.{{}}-]*)?$", image.name);
     let Some(pattern) = expression::compile(&pattern, budget)? else {
-        return Err(format!("{:?} is not the name of an image", image.name));
+        return Err(format!("{:?} is not a valid image name", image.name));
     };
     // Nothing is changed once the budget is used up, which is reported below.
     let mut change = |text: &str| {

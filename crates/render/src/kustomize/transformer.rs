@@ -8,7 +8,7 @@ use super::{
     tables::FIELDS_MAX,
 };
 
-/// The API version of kustomize's built-in transformers; all others are programs.
+/// The API version of kustomize's built-in transformers; all others are plugins.
 const BUILT_IN: &str = "builtin";
 
 /// The step that a transformer carries out.
@@ -115,7 +115,7 @@ impl Transformer {
         let fields = object.value["fieldSpecs"].as_array().map_or(0, Vec::len);
         match fields {
             0..=FIELDS_MAX => Self::parts(object).map(|all| (all, fields)),
-            _ => Err(format!("it names more than {FIELDS_MAX} fields")),
+            _ => Err(format!("the transformer lists more than {FIELDS_MAX} fields")),
         }
     }
 
@@ -125,7 +125,7 @@ impl Transformer {
         }
         if object.api_version() != BUILT_IN {
             return Err(format!(
-                "{} of {:?} is a program, and none is run: commit what it makes",
+                "{} of {:?} is a plugin, and plugins are not supported: commit its output",
                 object.kind(),
                 object.api_version()
             ));
@@ -139,8 +139,8 @@ impl Transformer {
             "NamespaceTransformer" => {
                 let namespace: Namespace = of(object)?;
                 if namespace.unset_only || !namespace.set_role_binding_subjects.is_empty() {
-                    let why = "unsetOnly and setRoleBindingSubjects are not supported: write the \
-                               namespace as a patch of those objects";
+                    let why = "unsetOnly and setRoleBindingSubjects are not supported: set the namespace of those \
+                         objects with a patch";
                     return Err(why.to_owned());
                 }
                 Self::Namespace(namespace)
@@ -155,8 +155,7 @@ impl Transformer {
             "ReplacementTransformer" => Self::Replacements(of(object)?),
             kind => {
                 return Err(format!(
-                    "{kind} is not supported: write the same with the fields of the kustomization, \
-                     or as a patch"
+                    "{kind} is not supported: use the equivalent kustomization fields, or a patch"
                 ));
             }
         }])

@@ -43,7 +43,7 @@ struct FieldReference {
 }
 
 impl Var {
-    /// Marks the object from which the value comes, found by its present identity or an earlier
+    /// Marks the object from which the value comes, found by its current identity or an earlier
     /// one.
     pub(super) fn mark(&self, set: &mut [Resource]) -> Result<(), String> {
         let wanted = &self.objref;
@@ -66,7 +66,7 @@ impl Var {
                 Ok(())
             }
             several => Err(format!(
-                "there are {} of {} {:?}: say its namespace",
+                "found {} matches for {} {:?}: specify the namespace",
                 several.len(),
                 wanted.kind,
                 wanted.name
@@ -79,7 +79,7 @@ impl Var {
         let ObjectReference { kind, name, .. } = &self.objref;
         let meant = set.iter().find(|resource| resource.vars.contains(&self.name));
         let Some(resource) = meant else {
-            return Err(format!("there is no {kind} {name:?} to take a value from"));
+            return Err(format!("cannot resolve the var: {kind} {name:?} not found"));
         };
         let path = if self.fieldref.fieldpath.is_empty() {
             "metadata.name"

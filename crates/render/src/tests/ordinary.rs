@@ -27,7 +27,7 @@ fn non_kubernetes_files_are_ignored() {
     );
 }
 
-/// What must not happen: a manifest that is silently ignored because of a small mistake.
+/// What must not happen: a manifest that is silently ignored because of a small error.
 #[test]
 fn malformed_manifest_is_rejected_rather_than_ignored() {
     check(
@@ -39,10 +39,10 @@ fn malformed_manifest_is_rejected_rather_than_ignored() {
             ("version.yaml", "apiversion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"),
         ],
         expect![[r#"
-            problem colon.yaml:3: this YAML cannot be read (while parsing a flow mapping, did not find expected ',' or '}'): look at the indentation, quotes and colons here and in the line above
-            problem lfs.yaml: is kept by Git LFS: Git has only a pointer to it; commit the file itself (`git lfs untrack`, then `git add --renormalize`)
-            problem neither.yaml:1: apiVersion and kind are required: add them, or name the file in .mainstayignore if it is not a Kubernetes object
-            problem template.yaml:4: `{{` begins a part of a template, and none is filled in here: commit what it renders, name the template in .mainstayignore, or put the text in quotes
+            problem colon.yaml:3: invalid YAML (while parsing a flow mapping, did not find expected ',' or '}'): check the indentation, quotes and colons on this line and the line above
+            problem lfs.yaml: is stored in Git LFS, so the repository contains only a pointer; commit the file itself (`git lfs untrack`, then `git add --renormalize`)
+            problem neither.yaml:1: apiVersion and kind are required: add them, or list the file in .mainstayignore if it is not a Kubernetes object
+            problem template.yaml:4: `{{` starts a template expression, but templates are not rendered: commit the rendered output, list the template in .mainstayignore, or quote the value
             problem version.yaml:1: apiversion: unknown field "apiversion": did you mean "apiVersion"?
         "#]],
     );
@@ -62,7 +62,7 @@ fn overlays_producing_the_same_objects_are_reported_as_ambiguous() {
         expect![[r#"
             ConfigMap default/a (base/a.yaml:1)
             ConfigMap default/b (base/b.yaml:1)
-            problem overlays/staging/kustomization.yaml:1: overlays/production and overlays/staging make the same 2 objects (ConfigMap default/a is one), and nothing says which one is followed: follow one folder (`source.path: overlays/staging` in server.yaml, `--path` of `mainstay bootstrap`), write a kustomization.yaml at the top that names one, or name the others in .mainstayignore
+            problem overlays/staging/kustomization.yaml:1: overlays/production and overlays/staging produce the same 2 objects (including ConfigMap default/a), and no setting selects one of them: sync one directory (`source.path: overlays/staging` in server.yaml, `--path` of `mainstay bootstrap`), add a kustomization.yaml at the root that references one, or list the others in .mainstayignore
         "#]],
     );
     check(
@@ -73,7 +73,7 @@ fn overlays_producing_the_same_objects_are_reported_as_ambiguous() {
         ],
         expect![[r#"
             ConfigMap default/a (a.yaml:1)
-            problem web/kustomization.yaml:1: a.yaml and web make ConfigMap default/a, and nothing says which one is followed: follow one folder (`source.path: web` in server.yaml, `--path` of `mainstay bootstrap`), write a kustomization.yaml at the top that names one, or name the others in .mainstayignore
+            problem web/kustomization.yaml:1: a.yaml and web produce ConfigMap default/a, and no setting selects one of them: sync one directory (`source.path: web` in server.yaml, `--path` of `mainstay bootstrap`), add a kustomization.yaml at the root that references one, or list the others in .mainstayignore
         "#]],
     );
 }
@@ -88,7 +88,7 @@ fn unavailable_remote_base_is_reported_as_a_single_error() {
             &format!("resources: [github.com/team/app/deploy]\npatches:\n{patch}"),
         )],
         expect![[r#"
-            problem kustomization.yaml:1: resources[0]: https://github.com/team/app?ref=//deploy is in another repository, and nothing of it is here
+            problem kustomization.yaml:1: resources[0]: https://github.com/team/app?ref=//deploy is in another repository, which has not been fetched
         "#]],
     );
 }
@@ -99,10 +99,10 @@ fn missing_namespace_is_reported_once() {
     check(
         &[("a.yaml", &inside("a")), ("b.yaml", &inside("b"))],
         expect![[r#"
-        ConfigMap shop/a (a.yaml:1)
-        ConfigMap shop/b (b.yaml:1)
-        problem a.yaml:1: metadata.namespace: namespaces "shop" not found, which 2 objects are in: add a Namespace to the repository
-    "#]],
+            ConfigMap shop/a (a.yaml:1)
+            ConfigMap shop/b (b.yaml:1)
+            problem a.yaml:1: metadata.namespace: namespaces "shop" not found (used by 2 objects): add a Namespace to the repository
+        "#]],
     );
 }
 
@@ -138,13 +138,13 @@ fn crd_may_define_a_group_under_x_k8s_io() {
         expect![[r#"
             CustomResourceDefinition plums.fruit.x-k8s.io (kinds.yaml:1)
             Plum default/a (a.yaml:1)
-            problem psp.yaml:2: kind: Unsupported value: "PodSecurityPolicy": it was removed from Kubernetes: remove it here too, and label the namespace with pod-security.kubernetes.io/enforce: baseline (or restricted) instead
+            problem psp.yaml:2: kind: Unsupported value: "PodSecurityPolicy": removed from Kubernetes; remove this object and label the namespace with pod-security.kubernetes.io/enforce: baseline (or restricted) instead
         "#]],
     );
 }
 
-/// Values are read as in Kubernetes: `base64 FILE` breaks its lines, and a quoted text may end on a
-/// later line.
+/// Values are read as in Kubernetes: `base64 FILE` breaks its lines, and a quoted string may end on
+/// a later line.
 #[test]
 fn line_wrapped_base64_and_quoted_strings_parse_as_in_kubernetes() {
     let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata:\n  a: |\n    aGVs\n    bG8=\n  \
@@ -167,13 +167,13 @@ fn invalid_base64_in_a_secret_suggests_string_data() {
     check(
         &[("s.yaml", secret)],
         expect![[r#"
-        problem s.yaml:5: data.user: this is not base64; `stringData` takes text
-        problem s.yaml:6: data.word: this is not base64; `stringData` takes text
-    "#]],
+            problem s.yaml:5: data.user: invalid base64; use `stringData` for plain text
+            problem s.yaml:6: data.word: invalid base64; use `stringData` for plain text
+        "#]],
     );
 }
 
-/// What must not happen: a file from Windows that is refused, or an invisible mistake without an
+/// What must not happen: a file from Windows that is rejected, or an invisible error without an
 /// explanation.
 #[test]
 fn utf16_files_are_read_and_invisible_characters_are_explained() {
@@ -194,8 +194,8 @@ fn utf16_files_are_read_and_invisible_characters_are_explained() {
             ("tab.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata:\n\tname: a\n"),
         ],
         expect![[r#"
-            problem latin.yaml:4: character 8 of this line looks like a space and is another one (U+00A0, a no-break space or the like, as web pages have them): type a space there
-            problem tab.yaml:4: a tab indents this line: YAML takes spaces only
+            problem latin.yaml:4: character 8 on this line looks like a space but is U+00A0 (a no-break space or similar, common in web pages); replace it with a regular space
+            problem tab.yaml:4: this line is indented with a tab: YAML only allows spaces
         "#]],
     );
 }
@@ -207,8 +207,8 @@ fn generator_warns_about_git_lfs_pointer_files() {
     check(
         &[("cities.bin", pointer), ("kustomization.yaml", build)],
         expect![[r#"
-        ConfigMap default/geo-c7k6bb5fkk (kustomization.yaml:1)
-        warning kustomization.yaml:1: configMapGenerator[0]: cities.bin is kept by Git LFS: Git has only a pointer to it; commit the file itself (`git lfs untrack`, then `git add --renormalize`)
-    "#]],
+            ConfigMap default/geo-c7k6bb5fkk (kustomization.yaml:1)
+            warning kustomization.yaml:1: configMapGenerator[0]: cities.bin is stored in Git LFS, so the repository contains only a pointer; commit the file itself (`git lfs untrack`, then `git add --renormalize`)
+        "#]],
     );
 }

@@ -1,10 +1,10 @@
-//! The shapes and texts of a drawing, and how they look in light and in dark.
+//! The shapes and text of a drawing, and their styles in light and dark mode.
 
 use std::fmt::Write as _;
 
-/// The colours follow the reader's browser. The ground is painted, too: a host that shows a dark
-/// page to a browser in light mode still has a readable drawing. Programs that know no media rules
-/// show the light colours.
+/// The colors follow the browser's color scheme. The background is painted too, so the drawing
+/// stays readable when a Git host shows a dark page in a light-mode browser. Viewers without media
+/// query support use the light colors.
 const STYLE: &str = "\
 text{font:13px -apple-system,'Segoe UI','Noto Sans',Helvetica,Arial,sans-serif;fill:#1f2328}\
 .headline{font-size:20px;font-weight:600}.strong{font-weight:600}\
@@ -16,7 +16,7 @@ text{font:13px -apple-system,'Segoe UI','Noto Sans',Helvetica,Arial,sans-serif;f
 .ground{fill:#0d1117;stroke:#3d444d}.line{stroke:#3d444d}.track{fill:#262c36}\
 .good{fill:#3fb950}.busy{fill:#d29922}.bad{fill:#f85149}.quiet{fill:#656c76}}";
 
-/// The look of a text.
+/// A text style.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Font {
     Headline,
@@ -47,7 +47,7 @@ impl Font {
     }
 }
 
-/// The colour of a shape, by what it says.
+/// The color of a shape, by meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tone {
     Bad,
@@ -69,10 +69,21 @@ impl Tone {
     }
 }
 
-/// A place on the canvas, in pixels from its upper left corner.
-pub(super) type Point = (usize, usize);
+/// A position on the canvas, in pixels from the upper left corner.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Point {
+    pub(super) x: usize,
+    pub(super) y: usize,
+}
 
-/// A drawing in the making. Texts of users are escaped here and nowhere else.
+/// The size of a shape, in pixels.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Size {
+    pub(super) width: usize,
+    pub(super) height: usize,
+}
+
+/// A drawing under construction. User-supplied text is escaped here and nowhere else.
 #[derive(Debug, Default)]
 pub(super) struct Canvas {
     shapes: String,
@@ -84,8 +95,8 @@ impl Canvas {
         debug_assert!(written.is_ok(), "writing to a String does not fail");
     }
 
-    /// Texts that follow each other on one line, cut off where the room ends.
-    pub(super) fn text(&mut self, (x, y): Point, room: usize, parts: &[(Font, &str)]) {
+    /// Draws consecutive text spans on one line, truncated to the available width.
+    pub(super) fn text(&mut self, Point { x, y }: Point, room: usize, parts: &[(Font, &str)]) {
         let mut left = room;
         let mut spans = String::new();
         for (font, text) in parts {
@@ -99,15 +110,21 @@ impl Canvas {
         self.add(format_args!("<text x=\"{x}\" y=\"{y}\" xml:space=\"preserve\">{spans}</text>"));
     }
 
-    /// A text that ends at a place.
-    pub(super) fn text_before(&mut self, (x, y): Point, room: usize, font: Font, text: &str) {
+    /// Draws right-aligned text that ends at a position.
+    pub(super) fn text_before(
+        &mut self,
+        Point { x, y }: Point,
+        room: usize,
+        font: Font,
+        text: &str,
+    ) {
         let (class, text) = (font.class(), escaped(&fit(text, font, room)));
         self.add(format_args!(
             "<text x=\"{x}\" y=\"{y}\" class=\"{class}\" text-anchor=\"end\">{text}</text>"
         ));
     }
 
-    pub(super) fn dot(&mut self, (x, y): Point, radius: usize, tone: Tone) {
+    pub(super) fn dot(&mut self, Point { x, y }: Point, radius: usize, tone: Tone) {
         let class = tone.class();
         self.add(format_args!("<circle cx=\"{x}\" cy=\"{y}\" r=\"{radius}\" class=\"{class}\"/>"));
     }
@@ -117,13 +134,13 @@ impl Canvas {
         if corners.is_empty() {
             return;
         }
-        let square = |(x, y): &Point| format!("M{x} {y}h{side}v{side}h-{side}z");
+        let square = |Point { x, y }: &Point| format!("M{x} {y}h{side}v{side}h-{side}z");
         let path: String = corners.iter().map(square).collect();
         self.add(format_args!("<path d=\"{path}\" class=\"{}\"/>", tone.class()));
     }
 
     /// A bar that is filled as far as `part` of `whole`.
-    pub(super) fn bar(&mut self, (x, y): Point, length: usize, (part, whole): (i64, i64)) {
+    pub(super) fn bar(&mut self, Point { x, y }: Point, length: usize, part: i64, whole: i64) {
         let class = if part > whole { "bad" } else { "good" };
         let pixels = i64::try_from(length).unwrap_or(i64::MAX);
         let filled = part.clamp(0, whole.max(0)).saturating_mul(pixels) / whole.max(1);
@@ -136,8 +153,8 @@ impl Canvas {
     }
 
     /// A box with a mark of a tone at its left edge.
-    pub(super) fn card(&mut self, (x, y): Point, (width, height): (usize, usize), tone: Tone) {
-        self.ground((x, y), (width, height));
+    pub(super) fn card(&mut self, Point { x, y }: Point, Size { width, height }: Size, tone: Tone) {
+        self.ground(Point { x, y }, Size { width, height });
         let (mark, class) = (height - 12, tone.class());
         let (x, y) = (x + 6, y + 6);
         self.add(format_args!(
@@ -145,23 +162,24 @@ impl Canvas {
         ));
     }
 
-    fn ground(&mut self, (x, y): Point, (width, height): (usize, usize)) {
+    fn ground(&mut self, Point { x, y }: Point, Size { width, height }: Size) {
         self.add(format_args!(
             "<rect x=\"{x}.5\" y=\"{y}.5\" width=\"{width}\" height=\"{height}\" rx=\"6\" \
              class=\"ground\"/>"
         ));
     }
 
-    /// A line through these places.
+    /// A line through these points.
     pub(super) fn line(&mut self, places: &[Point]) {
-        let places: Vec<String> = places.iter().map(|(x, y)| format!("{x}.5 {y}.5")).collect();
+        let places: Vec<String> =
+            places.iter().map(|Point { x, y }| format!("{x}.5 {y}.5")).collect();
         self.add(format_args!("<path d=\"M{}\" class=\"line\"/>", places.join("L")));
     }
 
-    /// The file. Programs that read pages aloud read the title instead.
-    pub(super) fn svg(self, (width, height): (usize, usize), title: &str) -> String {
+    /// Returns the SVG file. Screen readers read the title instead.
+    pub(super) fn svg(self, Size { width, height }: Size, title: &str) -> String {
         let mut ground = Self::default();
-        ground.ground((0, 0), (width - 1, height - 1));
+        ground.ground(Point { x: 0, y: 0 }, Size { width: width - 1, height: height - 1 });
         format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
              viewBox=\"0 0 {width} {height}\" role=\"img\">\n<title>{}</title>\n\
@@ -173,7 +191,7 @@ impl Canvas {
     }
 }
 
-/// Text that XML takes as text. Control characters, which XML does not have at all, are left out.
+/// Escapes text for XML. Control characters, which XML does not allow, are dropped.
 fn escaped(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for c in text.chars() {
@@ -191,7 +209,7 @@ fn escaped(text: &str) -> String {
     safe
 }
 
-/// The text, or its beginning with an ellipsis when it needs more pixels than there are.
+/// The text, truncated with an ellipsis if it exceeds the available width.
 fn fit(text: &str, font: Font, room: usize) -> String {
     let text = text.lines().next().unwrap_or_default();
     if width(text, font) <= room {
@@ -206,8 +224,8 @@ fn fit(text: &str, font: Font, room: usize) -> String {
     if start.is_empty() { start } else { format!("{}…", start.trim_end()) }
 }
 
-/// About how many pixels a text takes. The fonts of readers differ, so letters are measured by
-/// those of the wider ones.
+/// The approximate width of text in pixels. Fonts vary between viewers, so the estimate assumes the
+/// wider ones.
 fn width(text: &str, font: Font) -> usize {
     let hundredths = |c: char| match c {
         _ if font == Font::Code && c < '\u{1100}' => 61,
@@ -226,14 +244,14 @@ fn width(text: &str, font: Font) -> usize {
 mod tests {
     use super::*;
 
-    /// Everybody who can commit chooses subjects, names and messages.
+    /// Anyone who can commit controls subjects, names and messages.
     #[test]
     fn svg_text_is_escaped_and_truncated_to_fit() {
         let mut canvas = Canvas::default();
         let name = "</text><script>alert(1)</script>\u{1b}&\"";
-        canvas.text((1, 2), 1000, &[(Font::Plain, name)]);
-        canvas.text_before((1, 2), 1000, Font::Small, name);
-        let svg = canvas.svg((10, 10), name);
+        canvas.text(Point { x: 1, y: 2 }, 1000, &[(Font::Plain, name)]);
+        canvas.text_before(Point { x: 1, y: 2 }, 1000, Font::Small, name);
+        let svg = canvas.svg(Size { width: 10, height: 10 }, name);
         let safe = "&lt;/text&gt;&lt;script&gt;alert(1)&lt;/script&gt;&amp;&quot;";
         assert_eq!(svg.matches(safe).count(), 3, "{svg}");
         assert!(!svg.contains("<script") && !svg.contains('\u{1b}'), "{svg}");

@@ -2,7 +2,7 @@
 //!
 //! In: a View or a report. Out: the text of an SVG file: equal for equal facts, of bounded size,
 //! without scripts, fonts or links. `files` puts [`cluster_svg`] on the status branch, `mainstay
-//! tree --svg` prints [`tree_svg`]. Never here: times and ages, which would change the file each
+//! tree --svg` prints [`tree_svg`]. Not here: times and ages, which would change the file each
 //! second.
 
 mod canvas;
@@ -18,8 +18,8 @@ use kinds::CommitState;
 #[cfg(test)]
 mod tests;
 
-/// The tone of an object with this health. Words for what only takes time are few; every other word
-/// names a fault.
+/// The tone of an object with this health. A few reasons are transient; every other reason is a
+/// fault.
 fn tone_of(settled: bool, reason: &str) -> Tone {
     const TAKES_TIME: [&str; 9] = [
         "ContainerCreating",

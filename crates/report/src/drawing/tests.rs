@@ -1,7 +1,7 @@
 //! The drawings of a small and of a large cluster.
 //!
-//! `MAINSTAY_DRAWINGS=/tmp cargo test -p mainstay-report drawing` writes them into that folder, for
-//! whoever changes how they look.
+//! `MAINSTAY_DRAWINGS=/tmp cargo test -p mainstay-report drawing` writes them to that directory for
+//! visual inspection.
 #![allow(clippy::disallowed_methods, reason = "a test that writes what it drew")]
 
 use expect_test::expect_file;
@@ -47,7 +47,7 @@ fn commit(cluster: &mut Cluster, number: i64, subject: &str, author: &str, state
     }));
 }
 
-/// The drawing, also as a file where somebody wants to look at it.
+/// Returns the drawing, and also writes it to a file if requested.
 fn shown(name: &str, svg: String) -> String {
     if let Some(folder) = std::env::var_os("MAINSTAY_DRAWINGS") {
         std::fs::write(std::path::Path::new(&folder).join(name), &svg).unwrap();
@@ -90,11 +90,11 @@ fn cluster_svg_lists_unhealthy_workloads_first() {
     let none = Cluster::empty();
     let begin = shown("begin.svg", cluster_svg(none.state.view()));
     for svg in [begin, tree_svg(&tree(none.state.view()))] {
-        assert!(svg.contains("No commit was admitted yet"), "{svg}");
+        assert!(svg.contains("No commit has been applied yet"), "{svg}");
     }
 }
 
-/// What must not happen: a file of megabytes in each commit of the status branch.
+/// Status commits must not each contain a file of several megabytes.
 #[test]
 fn svg_of_a_large_cluster_is_bounded_in_size() {
     let mut cluster = Cluster::web();
@@ -106,11 +106,11 @@ fn svg_of_a_large_cluster_is_bounded_in_size() {
     (2..40).for_each(|number| cluster.node(&format!("worker-{number}")));
     let svg = shown("large.svg", cluster_svg(cluster.state.view()));
     assert!(svg.len() < 40_000, "{} bytes", svg.len());
-    assert!(svg.contains("1201 in all"), "what is left out is counted");
+    assert!(svg.contains("1201 total"), "what is left out is counted");
     let mut report = tree(cluster.state.view());
     let object = report.objects[0].clone();
     report.objects.resize(2000, object);
     let svg = shown("large-tree.svg", tree_svg(&report));
     assert!(svg.len() < 400_000, "{} bytes", svg.len());
-    assert!(svg.contains(" more: "), "what is left out is counted");
+    assert!(svg.contains(" more; see "), "what is left out is counted");
 }

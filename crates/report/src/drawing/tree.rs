@@ -1,9 +1,9 @@
-//! The tree of what runs, from the commit over its files and their objects down to the pods.
+//! The tree of the applied commit, from its files and their objects down to the pods.
 
 use std::collections::BTreeMap;
 
 use super::{
-    canvas::{Canvas, Font, Tone},
+    canvas::{Canvas, Font, Point, Size, Tone},
     tone_of, tone_of_commit,
 };
 use crate::{
@@ -13,16 +13,16 @@ use crate::{
 };
 
 const MARGIN: usize = 24;
-const CARD: (usize, usize) = (220, 44);
+const CARD: Size = Size { width: 220, height: 44 };
 /// From the left edge of a column to that of the next.
-const COLUMN_STEP: usize = CARD.0 + 44;
+const COLUMN_STEP: usize = CARD.width + 44;
 /// From the top of a card to that of the one below.
-const ROW_STEP: usize = CARD.1 + 10;
+const ROW_STEP: usize = CARD.height + 10;
 
-/// Most objects at the ends of branches: a drawing that is longer is not read to its end.
+/// Maximum leaf objects; a longer drawing is not readable.
 const ENDS_MAX: usize = 300;
 
-/// One card, with those that follow from it in the next column.
+/// One card, with its children in the next column.
 struct Card {
     name: String,
     more: String,
@@ -33,10 +33,10 @@ struct Card {
 /// The drawing as a file.
 pub fn tree_svg(report: &TreeReport) -> String {
     let (Some(commit), Some(state)) = (&report.commit, report.state) else {
-        let text = "No commit was admitted yet";
+        let text = "No commit has been applied yet";
         let mut canvas = Canvas::default();
-        canvas.text((MARGIN, 36), 400, &[(Font::Plain, text)]);
-        return canvas.svg((448, 60), text);
+        canvas.text(Point { x: MARGIN, y: 36 }, 400, &[(Font::Plain, text)]);
+        return canvas.svg(Size { width: 448, height: 60 }, text);
     };
     let mut files = BTreeMap::<&str, Vec<Card>>::new();
     for object in &report.objects {
@@ -59,21 +59,21 @@ pub fn tree_svg(report: &TreeReport) -> String {
     let mut left = ENDS_MAX;
     let cut = prune(&mut root, &mut left);
     let mut canvas = Canvas::default();
-    let mut size = Size { ends: 0, columns: 0 };
-    draw(&root, 0, &mut size, &mut canvas);
-    let mut height = 2 * MARGIN + size.ends * ROW_STEP - (ROW_STEP - CARD.1);
+    let mut extent = Extent { ends: 0, columns: 0 };
+    draw(&root, 0, &mut extent, &mut canvas);
+    let mut height = 2 * MARGIN + extent.ends * ROW_STEP - (ROW_STEP - CARD.height);
     if cut > 0 {
-        let text = format!("and {cut} more: `mainstay tree` lists all");
-        canvas.text((MARGIN, height), 400, &[(Font::Small, &text)]);
+        let text = format!("and {cut} more; see `mainstay tree`");
+        canvas.text(Point { x: MARGIN, y: height }, 400, &[(Font::Small, &text)]);
         height += MARGIN;
     }
-    let width = 2 * MARGIN + size.columns * COLUMN_STEP - (COLUMN_STEP - CARD.0);
-    canvas.svg((width, height), &format!("{word}: {id} {}", report.subject))
+    let width = 2 * MARGIN + extent.columns * COLUMN_STEP - (COLUMN_STEP - CARD.width);
+    canvas.svg(Size { width, height }, &format!("{word}: {id} {}", report.subject))
 }
 
 fn card_of(node: &TreeNode) -> Card {
     let (kind, name) = node.object.split_once(' ').unwrap_or(("", &node.object));
-    // `1/1 Running`: what is behind the word is a sentence.
+    // `1/1 Running`: the text after the reason is a sentence.
     let mut words = node.says.split(' ');
     let (ratio, reason) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     Card {
@@ -84,7 +84,7 @@ fn card_of(node: &TreeNode) -> Card {
     }
 }
 
-/// Leaves out what is behind the last end that has room; returns how many ends are left out.
+/// Drops the leaves beyond the limit, and returns how many were dropped.
 fn prune(card: &mut Card, left: &mut usize) -> usize {
     if card.next.is_empty() {
         *left = left.saturating_sub(1);
@@ -106,32 +106,37 @@ fn ends(card: &Card) -> usize {
     card.next.iter().map(ends).sum::<usize>().max(1)
 }
 
-/// How far the drawing reaches.
-struct Size {
+/// The extent of the drawing.
+struct Extent {
     ends: usize,
     columns: usize,
 }
 
-/// Draws a card in the middle of what follows from it, and returns the middle of its height.
-fn draw(card: &Card, column: usize, size: &mut Size, canvas: &mut Canvas) -> usize {
-    size.columns = size.columns.max(column + 1);
+/// Draws a card centered on its children, and returns its vertical center.
+fn draw(card: &Card, column: usize, extent: &mut Extent, canvas: &mut Canvas) -> usize {
+    extent.columns = extent.columns.max(column + 1);
     let x = MARGIN + column * COLUMN_STEP;
     let next: Vec<usize> =
-        card.next.iter().map(|next| draw(next, column + 1, size, canvas)).collect();
+        card.next.iter().map(|next| draw(next, column + 1, extent, canvas)).collect();
     let middle = match (next.first(), next.last()) {
         (Some(first), Some(last)) => usize::midpoint(*first, *last),
         _ => {
-            size.ends += 1;
-            MARGIN + (size.ends - 1) * ROW_STEP + CARD.1 / 2
+            extent.ends += 1;
+            MARGIN + (extent.ends - 1) * ROW_STEP + CARD.height / 2
         }
     };
-    let (right, turn) = (x + CARD.0, x + CARD.0 + (COLUMN_STEP - CARD.0) / 2);
+    let (right, turn) = (x + CARD.width, x + CARD.width + (COLUMN_STEP - CARD.width) / 2);
     for y in next {
-        canvas.line(&[(right, middle), (turn, middle), (turn, y), (x + COLUMN_STEP, y)]);
+        canvas.line(&[
+            Point { x: right, y: middle },
+            Point { x: turn, y: middle },
+            Point { x: turn, y },
+            Point { x: x + COLUMN_STEP, y },
+        ]);
     }
-    let (x, y) = (x, middle - CARD.1 / 2);
-    canvas.card((x, y), CARD, card.tone);
-    canvas.text((x + 18, y + 19), CARD.0 - 26, &[(Font::Strong, &card.name)]);
-    canvas.text((x + 18, y + 35), CARD.0 - 26, &[(Font::Small, &card.more)]);
+    let (x, y) = (x, middle - CARD.height / 2);
+    canvas.card(Point { x, y }, CARD, card.tone);
+    canvas.text(Point { x: x + 18, y: y + 19 }, CARD.width - 26, &[(Font::Strong, &card.name)]);
+    canvas.text(Point { x: x + 18, y: y + 35 }, CARD.width - 26, &[(Font::Small, &card.more)]);
     middle
 }

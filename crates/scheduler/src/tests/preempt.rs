@@ -87,7 +87,7 @@ fn preemption_picks_the_node_with_the_least_disruption() {
     check(younger, asking(10, "2"), expect!["a without [old]"]);
 }
 
-/// No pod is evicted from a node that would refuse the new pod anyway.
+/// No pod is evicted from a node that would reject the new pod anyway.
 #[test]
 fn no_pod_is_preempted_on_a_node_that_would_still_not_fit() {
     let cordoned = json!({ "spec": { "unschedulable": true } });
@@ -121,7 +121,7 @@ fn preemption_avoids_violating_pdbs_when_possible() {
     .assert_eq(&rooms(objects(), budget(), new_pods()));
 }
 
-/// A new pod may wait for the room of a terminating pod; that room is given only once.
+/// A new pod may wait for the capacity of a terminating pod; that capacity is given out only once.
 #[test]
 fn capacity_of_a_terminating_pod_is_given_to_only_one_preemptor() {
     let mut leaving = on("a", "leaving", 1, "1", 0);
@@ -147,7 +147,7 @@ fn preemption_frees_a_host_port() {
     check(objects, new_pod, expect!["a without [holder]"]);
 }
 
-/// Running pods whose anti-affinity refuses the new pod are evicted too, and a trial leaves no
+/// Running pods whose anti-affinity excludes the new pod are evicted too, and a trial leaves no
 /// trace in the cluster's data.
 #[test]
 fn preemption_evicts_pods_that_conflict_by_anti_affinity() {

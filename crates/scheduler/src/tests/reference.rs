@@ -120,7 +120,7 @@ impl Scene {
         })
     }
 
-    /// A node has room for three pods, and for one pod with each host port.
+    /// A node has capacity for three pods, and for one pod with each host port.
     fn has_capacity(&self, pod: &Value, node: &str) -> bool {
         let there: Vec<&Value> =
             self.pods.iter().filter(|(at, _)| at == node).map(|(_, pod)| pod).collect();
@@ -281,8 +281,8 @@ proptest! {
         }
     }
 
-    /// A cluster that follows the changes of State equals one that is built anew, and assumed pods
-    /// leave no trace.
+    /// A cluster that follows the changes of State equals a rebuilt one, and assumed pods leave no
+    /// trace.
     #[test]
     fn incrementally_updated_cache_equals_a_rebuilt_one(changes in changes(), candidates in pods()) {
         let mut state = state(vec![node("n0", "4", json!({})), node("n1", "4", json!({}))]);

@@ -1,4 +1,4 @@
-//! Plans commits, and makes commits in the repository of the main source.
+//! Plans commits and creates them in the main source's repository.
 
 use apiserver::{
     CommitFailure, Draft, Failure, GitOpsBackend, Peer, RollbackRequest, WriteRequest,
@@ -82,7 +82,7 @@ impl GitOpsBackend for Backend {
     }
 
     fn commit(&self, request: WriteRequest) -> BoxFuture<'_, Result<CommitId, CommitFailure>> {
-        self.make_commit(request).boxed()
+        self.create_commit(request).boxed()
     }
 
     fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<Draft, CommitFailure>> {
@@ -96,36 +96,36 @@ impl GitOpsBackend for Backend {
 
 impl Backend {
     /// Creates a commit, on the leader: here or through a request to it.
-    async fn make_commit(&self, request: WriteRequest) -> Result<CommitId, CommitFailure> {
+    async fn create_commit(&self, request: WriteRequest) -> Result<CommitId, CommitFailure> {
         let not_now = |why: String| CommitFailure::Unavailable(why);
         let leader = self.store.roles().borrow().leader.clone();
         let commit = if self.store.is_leader() {
             let main_source = self.main_source.clone();
             // The task continues if the client disconnects: an unfinished commit would never be
-            // admitted.
+            // applied.
             let made = tokio::spawn(async move { main_source.commit(request).await });
             made.await.map_err(|e| not_now(e.to_string()))??
         } else {
-            let leader = leader.ok_or_else(|| not_now("no server leads".to_owned()))?;
+            let leader = leader.ok_or_else(|| not_now("no leader is elected".to_owned()))?;
             let tls = self.agent_tls.borrow().clone();
             let answer = forward_commit(tls, &leader, &request).await;
-            answer.map_err(|e| not_now(format!("the leader did not answer: {e:#}")))??
+            answer.map_err(|e| not_now(format!("the leader did not respond: {e:#}")))??
         };
         self.store.barrier().await.map_err(|e| not_now(e.to_string()))?;
         Ok(commit)
     }
 
-    /// As [`make_commit`](Self::make_commit), but only computes the commit.
+    /// As [`create_commit`](Self::create_commit), but only computes the commit.
     async fn draft_commit(&self, request: WriteRequest) -> Result<Draft, CommitFailure> {
         let not_now = |why: String| CommitFailure::Unavailable(why);
         if self.store.is_leader() {
             return self.main_source.draft(request).await;
         }
         let leader = self.store.roles().borrow().leader.clone();
-        let leader = leader.ok_or_else(|| not_now("no server leads".to_owned()))?;
+        let leader = leader.ok_or_else(|| not_now("no leader is elected".to_owned()))?;
         let tls = self.agent_tls.borrow().clone();
         let answer = forward_draft(tls, &leader, &request).await;
-        answer.map_err(|e| not_now(format!("the leader did not answer: {e:#}")))?
+        answer.map_err(|e| not_now(format!("the leader did not respond: {e:#}")))?
     }
 
     /// Previews or performs a rollback, on the leader.
@@ -140,10 +140,11 @@ impl Backend {
             task.await.map_err(|e| Failure::internal(e.to_string()))?
         } else {
             let leader = self.store.roles().borrow().leader.clone();
-            let leader = leader.ok_or_else(|| Failure::unavailable("no server leads"))?;
+            let leader = leader.ok_or_else(|| Failure::unavailable("no leader is elected"))?;
             let tls = self.agent_tls.borrow().clone();
             let answer = forward_rollback(tls, &leader, &request).await;
-            answer.map_err(|e| Failure::unavailable(format!("the leader did not answer: {e:#}")))?
+            answer
+                .map_err(|e| Failure::unavailable(format!("the leader did not respond: {e:#}")))?
         };
         self.nudge.send(SyncScope::All);
         result.map_err(|failure| match failure {
@@ -168,7 +169,7 @@ impl Backend {
 
     fn handle_hook(&self, headers: &HeaderMap, body: &Bytes) -> Result<bool, Failure> {
         let secret = self.hook_secret.as_deref().ok_or_else(|| {
-            Failure::not_found("no hook is set up; set source.hookSecretFile to a shared secret")
+            Failure::not_found("no webhook is configured; set source.hookSecretFile to a file with a shared secret")
         })?;
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let reference = self.mirror.followed();
@@ -187,10 +188,12 @@ impl Backend {
                 Ok(false)
             }
             HookMessage::Unsigned => {
-                Err(Failure::unauthorized("the delivery carries no signature"))
+                Err(Failure::unauthorized("the webhook request is not signed"))
             }
-            HookMessage::Forged => Err(Failure::forbidden("the signature does not fit the secret")),
-            HookMessage::Oversized => Err(Failure::bad_request("the delivery is too large")),
+            HookMessage::Forged => {
+                Err(Failure::forbidden("the signature does not match the secret"))
+            }
+            HookMessage::Oversized => Err(Failure::bad_request("the webhook payload is too large")),
         }
     }
 }

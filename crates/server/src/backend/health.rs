@@ -8,7 +8,7 @@ use raft::{FSYNC_BUCKETS_SECONDS, FsyncTimes};
 use report::{LogFacts, Sample, Spread};
 
 use super::Backend;
-use crate::membership::silence::{losses_tolerated, printed_member, with_silence};
+use crate::membership::silence::{losses_tolerated, printed_member, with_reachability};
 
 impl HealthBackend for Backend {
     fn log(&self) -> LogFacts {
@@ -28,16 +28,16 @@ impl HealthBackend for Backend {
     }
 
     fn servers(&self) -> BoxFuture<'_, LogFacts> {
-        let facts = with_silence(&self.store, &self.leader_silence, self.log());
+        let facts = with_reachability(&self.store, &self.leader_silence, self.log());
         facts.then(|facts| self.impaired.mark(&self.store, facts)).boxed()
     }
 
     fn checks(&self) -> BoxFuture<'_, Vec<Check>> {
         let metrics = self.store.node().metrics();
-        let full = "the disk is full: free space in the data directory".to_owned();
-        let healing = "a damaged part of the log is fetched again".to_owned();
+        let full = "the disk is full; free up space in the data directory".to_owned();
+        let healing = "a corrupted part of the Raft log is being fetched again".to_owned();
         let checks = async move {
-            let servers = with_silence(&self.store, &self.leader_silence, self.log()).await;
+            let servers = with_reachability(&self.store, &self.leader_silence, self.log()).await;
             vec![
                 Check { name: "leader", failed: servers.unwritable() },
                 Check { name: "disk", failed: metrics.storage_full.then_some(full) },
@@ -111,8 +111,8 @@ impl HealthBackend for Backend {
     }
 }
 
-/// The times of the log's fsyncs. The log counts each fsync in one bucket; the buckets of a
-/// histogram also include all lower ones.
+/// The fsync durations of the Raft log. The log counts each fsync in one bucket; histogram buckets
+/// are cumulative.
 fn fsyncs(times: &FsyncTimes) -> Sample {
     let mut below = 0;
     let bucket = |(bound, count): (&f64, &u64)| {

@@ -32,14 +32,14 @@ use super::{
     settings::Settings,
 };
 use crate::{
-    membership::silence::{ImpairedServers, LeaderSilence},
+    membership::silence::{ImpairedServers, ReachabilityCache},
     webhooks::Caller,
 };
 
 /// The parts of the server that the API uses.
 pub(crate) struct Backend {
     pub(crate) store: Store,
-    pub(crate) leader_silence: LeaderSilence,
+    pub(crate) leader_silence: ReachabilityCache,
     pub(crate) impaired: ImpairedServers,
     pub(crate) main_source: Arc<gitops::SourceSync>,
     pub(crate) mirror: Arc<Mirror>,

@@ -15,7 +15,7 @@ use state::View;
 
 use super::Backend;
 use crate::{
-    http::node_client::{ask_in_time, send_to_node},
+    http::node_client::{request_with_timeout, send_to_node},
     leader_tasks::{presence, presence::PAGES_PATH},
 };
 
@@ -34,8 +34,8 @@ impl NodeProxy for Backend {
 }
 
 impl Backend {
-    /// Sends a request to the process that answers for a machine: its agent, or its server if the
-    /// machine has no agent. The log of a part of mainstay comes from the process of that part.
+    /// Sends a request to the process that serves a node: its agent, or its server if it has no
+    /// agent. Logs of a mainstay component come from that component's process.
     async fn send_to_machine(
         &self,
         view: &View,
@@ -58,9 +58,9 @@ impl Backend {
             return presence::page(&self.pages, request).await;
         };
         let path = format!("{PAGES_PATH}{}", request.uri());
-        let wrong = |_| Failure::bad_request(format!("{path:?} is not a path"));
+        let wrong = |_| Failure::bad_request(format!("invalid path {path:?}"));
         *request.uri_mut() = path.parse().map_err(wrong)?;
-        ask_in_time(tls, &node, address, request).await
+        request_with_timeout(tls, &node, address, request).await
     }
 
     /// The address of a node's server; `None` for this server.
@@ -72,12 +72,12 @@ impl Backend {
         }
         let member = self.store.members().into_iter().find(|member| Some(member.id) == id);
         let address = member.and_then(|member| member.address.parse().ok());
-        let gone = || Failure::unavailable(format!("no server runs on {node} any more"));
+        let gone = || Failure::unavailable(format!("{node} no longer runs a server"));
         address.map(Some).ok_or_else(gone)
     }
 }
 
-/// The process that answers for a machine.
+/// The process that serves a node.
 fn process_of(view: &View, node: &NodeName) -> Process {
     match view.get::<Node>("", node.as_str()).is_none_or(state::has_agent) {
         true => Process::Agent,
@@ -85,7 +85,7 @@ fn process_of(view: &View, node: &NodeName) -> Process {
     }
 }
 
-/// For the pod of a part of mainstay: the process with that part's log, and the path of the log.
+/// For the pod of a mainstay component: the process that has its log, and the log's path.
 fn part_log(view: &View, request: &Request<Body>) -> Option<(Process, Uri)> {
     let mut words = request.uri().path().strip_prefix("/containerLogs/")?.split('/');
     let pod = Key::of::<Pod>(words.next()?, words.next()?);

@@ -21,7 +21,7 @@ impl StoreBackend for Backend {
     fn barrier(&self) -> BoxFuture<'_, Result<(), Failure>> {
         async move {
             let unavailable = |e: ReadError| {
-                Failure::unavailable(format!("cannot confirm the newest state: {e}"))
+                Failure::unavailable(format!("cannot confirm the latest state: {e}"))
             };
             self.store.barrier().await.map_err(unavailable)
         }
@@ -33,21 +33,20 @@ impl StoreBackend for Backend {
     }
 }
 
-/// The answer for a write that did not reach the log.
+/// The error for a write that did not reach the Raft log.
 fn not_proposed(error: &ProposeError) -> Failure {
     match error {
         ProposeError::TooLarge { .. } => Failure::of(
             StatusCode::PAYLOAD_TOO_LARGE,
             "RequestEntityTooLarge",
-            format!("the write does not fit the log: {error}"),
+            format!("the write is too large for the Raft log: {error}"),
         ),
         ProposeError::NoRoom(why) => {
             Failure::of(StatusCode::INSUFFICIENT_STORAGE, "InsufficientStorage", why.clone())
         }
         ProposeError::Busy => Failure::too_many(error.to_string()),
         ProposeError::Uncertain | ProposeError::Stopped(_) => Failure::timeout(
-            "the lead changed, and it is not known whether this was written: look before you \
-             repeat it",
+            "the leader changed and the write may or may not have been applied; check before retrying",
         ),
         _ => Failure::unavailable(error.to_string()),
     }

@@ -1,8 +1,8 @@
-//! The backup of a cluster: one file with its State, its keys and its configuration, from which
-//! `mainstay restore` begins a cluster.
+//! Cluster backups: one file with the State, keys and configuration, from which `mainstay restore`
+//! creates a cluster.
 //!
-//! The file is a line with format, version and checksum, a line of JSON ([`Backup`]), and the
-//! snapshot of State, which is JSON too. Everything after the first line counts for the checksum.
+//! The file consists of a line with format, version and checksum, a line of JSON ([`Backup`]), and
+//! the State snapshot, which is also JSON. The checksum covers everything after the first line.
 
 pub(crate) mod resume;
 
@@ -27,7 +27,7 @@ use super::{
     audit::Asker,
     clock,
     membership::{
-        join::{JoinRefusal, Joins, unavailable},
+        join::{JoinRejection, Joins, unavailable},
         members::administrator,
     },
 };
@@ -35,7 +35,7 @@ use super::{
 /// The path on which an administrator gets a backup.
 pub const PATH: &str = "/mainstay/v1/backup";
 
-/// The beginning of the file; the version follows.
+/// The file prefix; the version follows.
 const FORMAT: &str = "mainstay backup ";
 
 /// The version of the format that this binary writes, and the newest that it reads.
@@ -45,11 +45,11 @@ const VERSION: u32 = 1;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Backup {
-    /// The time at which the backup was made.
+    /// When the backup was created.
     pub made_at: Timestamp,
-    /// The release of mainstay that made it.
+    /// The mainstay release that created it.
     pub release: String,
-    /// The configuration of the server that made it (`server.yaml`).
+    /// The configuration of the server that created it (`server.yaml`).
     pub configuration: Value,
     /// The certificate of the CA, PEM.
     pub ca_certificate: String,
@@ -57,7 +57,7 @@ pub struct Backup {
     pub ca_key: String,
     /// The key that signs tokens of service accounts, PEM.
     pub token_key: String,
-    /// The keys that open sealed files, in the format of the key file.
+    /// The keys that decrypt sealed files, in key file format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_key: Option<String>,
     /// State.
@@ -68,19 +68,21 @@ pub struct Backup {
 /// The reason why a file cannot be used as a backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
-    /// The file is something else.
-    #[error("it is not a backup of mainstay")]
+    /// The file is not a backup.
+    #[error("not a mainstay backup")]
     Foreign,
-    /// The file is cut short or was changed.
+    /// The file is truncated or was modified.
     #[error(
-        "it is damaged: its content does not have the checksum in its first line. Use another copy"
+        "the backup is corrupted: its content does not match the checksum in its first line; use another copy"
     )]
     Damaged,
     /// A later release wrote the file.
-    #[error("it was written by a newer mainstay: restore it with that release ({0})")]
+    #[error(
+        "the backup was created by a newer mainstay release; restore it with that release ({0})"
+    )]
     Newer(String),
-    /// The file is whole, and yet its content cannot be read.
-    #[error("its content cannot be read: {0}")]
+    /// The file is intact, but its content cannot be parsed.
+    #[error("cannot read the backup: {0}")]
     Malformed(String),
 }
 
@@ -102,7 +104,7 @@ impl Backup {
         let (version, sum) = first.split_once(' ').unwrap_or((first, ""));
         let version: u32 = version.parse().map_err(|_| BackupError::Damaged)?;
         if version > VERSION {
-            let text = format!("it has version {version}, this release reads up to {VERSION}");
+            let text = format!("format version {version}; this release supports up to {VERSION}");
             return Err(BackupError::Newer(text));
         }
         if sum != format!("sha256:{}", hex(&Sha256::digest(content))) {
@@ -112,7 +114,7 @@ impl Backup {
         let backup: Self =
             serde_json::from_slice(head).map_err(|e| BackupError::Malformed(e.to_string()))?;
         let state = state::State::from_snapshot(snapshot).map_err(|why| {
-            BackupError::Malformed(format!("{why}; mainstay {} made it", backup.release))
+            BackupError::Malformed(format!("{why}; created by mainstay {}", backup.release))
         })?;
         Ok(Self { view: state.view().clone(), ..backup })
     }
@@ -124,12 +126,12 @@ fn line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((&bytes[..end], &bytes[end + 1..]))
 }
 
-/// Answers an administrator with a backup of this moment.
+/// Returns a backup of the current state to an administrator.
 pub(super) async fn answer(
     State(joins): State<Arc<Joins>>,
     peer: Option<Extension<Peer>>,
     from: Asker,
-) -> Result<Response, JoinRefusal> {
+) -> Result<Response, JoinRejection> {
     let peer = administrator(peer)?;
     joins.store.barrier().await.map_err(unavailable)?;
     let keys = joins.keys.borrow().clone();
@@ -147,7 +149,7 @@ pub(super) async fn answer(
     // Some seconds of work for a large State.
     let bytes = tokio::task::spawn_blocking(move || backup.encode()).await;
     let bytes = bytes.map_err(unavailable)?.map_err(unavailable)?;
-    let what = format!("{} took a backup with the keys of the cluster", peer.user);
+    let what = format!("{} created a backup that includes the cluster keys", peer.user);
     let done = audit::record(&joins.store, "BackupMade", None, what, from);
     let media = HeaderValue::from_static("application/octet-stream");
     Ok((done, [(header::CONTENT_TYPE, media)], bytes).into_response())
@@ -188,7 +190,7 @@ mod tests {
         assert_eq!(read.encode().unwrap(), bytes);
     }
 
-    /// Must not happen: a cluster begins from half a State, or from one that this release does not
+    /// A cluster must not be restored from a partial State, or from one that this release does not
     /// understand.
     #[test]
     fn corrupt_foreign_or_newer_backup_is_rejected() {
@@ -205,7 +207,7 @@ mod tests {
         }
         let newer = String::from_utf8(bytes).unwrap().replacen("backup 1 ", "backup 2 ", 1);
         let why = why(newer.as_bytes()).to_string();
-        assert!(why.contains("newer mainstay") && why.contains("reads up to 1"), "{why}");
+        assert!(why.contains("newer mainstay") && why.contains("supports up to 1"), "{why}");
     }
 
     #[test]

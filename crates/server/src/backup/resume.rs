@@ -1,8 +1,8 @@
-//! Begins the log of a cluster of one server that goes on from an older State: from a backup, or
-//! from a log that lost entries which no other server has.
+//! Initializes the Raft log of a single-server cluster from an older State: a backup, or a log that
+//! lost entries that no other server has.
 //!
-//! The new log is written beside the place of the server's log and then put there, so that an
-//! interruption leaves the server as it was, or with the whole new log.
+//! The new log is written next to the server's log and then moved into place, so that an
+//! interruption leaves the server either unchanged or with the complete new log.
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
@@ -20,33 +20,34 @@ use crate::{
     state_machine::StateMachine,
 };
 
-/// The folder in which the new log is written.
+/// The directory in which the new log is written.
 const NEW_LOG: &str = "log.new";
 
-/// The folder to which a log that lost entries is moved.
+/// The directory to which a log that lost entries is moved.
 const DAMAGED_LOG: &str = "log.damaged";
 
-/// Time between two checks whether the first snapshot stands for the log.
+/// Interval for checking whether the first snapshot has replaced the log entries.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Gives a server without a log one that goes on from `view`.
-pub async fn begin_from(dir: &Path, config: &ServerConfig, view: &View) -> Result<(), Error> {
+/// Initializes the Raft log from `view` on a server that has none.
+pub async fn init_from(dir: &Path, config: &ServerConfig, view: &View) -> Result<(), Error> {
     write_new(dir, config, view).await?;
     put_new(dir)
 }
 
-/// State as the folder of a stopped server has it, whatever the other servers had.
-pub async fn view_of_folder(dir: &Path, config: &ServerConfig) -> Result<View, Error> {
+/// The State in a stopped server's data directory, regardless of what other servers had.
+pub async fn view_of_data_dir(dir: &Path, config: &ServerConfig) -> Result<View, Error> {
     let (machine, views) = StateMachine::new();
     raft::salvage(&raft_config(dir, config, config.listen), machine).await?;
     Ok(views.borrow().clone())
 }
 
-/// Continues without the lost entries of a damaged log, as [`ServerConfig::accept_loss`] asks.
+/// Continues without the lost entries of a corrupted log, as [`ServerConfig::accept_loss`]
+/// requests.
 ///
-/// Agents and clients know changes that are lost now. When this is the only server, it goes on as a
-/// new cluster, so that they notice; the damaged log stays in the folder. With other servers, the
-/// log itself decides what counts.
+/// Agents and clients have seen changes that are now lost. If this is the only server, it continues
+/// as a new cluster, so that they notice; the corrupted log stays in the directory. With other
+/// servers, Raft decides which entries are valid.
 pub async fn accept_loss(dir: &Path, config: &ServerConfig) -> Result<(), Error> {
     let strict = ServerConfig { accept_loss: false, ..config.clone() };
     let open = async |config: &ServerConfig| {
@@ -61,12 +62,12 @@ pub async fn accept_loss(dir: &Path, config: &ServerConfig) -> Result<(), Error>
         Err(error) => return Err(error.into()),
     }
     let (node, views) = open(config).await?;
-    // The members are known once the log has answered.
+    // The members are known once the Raft node has responded.
     let is_alone = node.is_initialized().await? && node.members().len() == 1;
     let read = if is_alone { node.read_barrier().await.map(drop) } else { Ok(()) };
     let view = views.borrow().clone();
     node.shutdown().await?;
-    read.map_err(|error| Error::Config(format!("the rest of the log cannot be read: {error}")))?;
+    read.map_err(|error| Error::Config(format!("cannot read the rest of the Raft log: {error}")))?;
     if is_alone {
         write_new(dir, config, &view).await?;
         put_new(dir)?;
@@ -83,7 +84,7 @@ pub(crate) fn finish(dir: &Path) -> Result<(), Error> {
     }
 }
 
-/// Writes a log whose first snapshot has the State that goes on from `view`.
+/// Writes a log whose first snapshot contains the State that continues from `view`.
 async fn write_new(dir: &Path, config: &ServerConfig, view: &View) -> Result<(), Error> {
     let (cluster, request) = (rand::random(), RequestId(rand::random()));
     let return_seconds = timing(&config.timing).node_return_seconds;
@@ -104,7 +105,9 @@ async fn write_new(dir: &Path, config: &ServerConfig, view: &View) -> Result<(),
     let node = RaftNode::start(raft_config, machine, Arc::new(TcpDial)).await?;
     node.init_single().await?;
     // A snapshot needs an entry that it covers.
-    node.read_barrier().await.map_err(|error| Error::Config(format!("the new log: {error}")))?;
+    node.read_barrier()
+        .await
+        .map_err(|error| Error::Config(format!("cannot start the new Raft log: {error}")))?;
     node.compact().await?;
     let written = async {
         while node.metrics().purged_index.is_none() {
@@ -131,7 +134,7 @@ fn put_new(dir: &Path) -> Result<(), Error> {
 }
 
 fn moving(path: &Path, cause: std::io::Error) -> Error {
-    Error::File { field: "the log's folder", path: path.display().to_string(), cause }
+    Error::File { field: "Raft log directory", path: path.display().to_string(), cause }
 }
 
 #[cfg(test)]
@@ -190,7 +193,7 @@ mod tests {
         let mut state = State::default();
         let commands = vec![Command::Configure(ClusterConfig::with_id("first")), put("a")];
         state.apply(Entry::new(RequestId(1), NOW, commands));
-        begin_from(dir.path(), &config(), state.view()).await.unwrap();
+        init_from(dir.path(), &config(), state.view()).await.unwrap();
         let mut revision = Revision(0);
         for name in ["b", "c"] {
             let (node, views) = start(dir.path(), false).await.unwrap();
@@ -211,7 +214,7 @@ mod tests {
         node.shutdown().await.unwrap();
     }
 
-    /// The beginning of each record of the log.
+    /// The prefix of each log record.
     const RECORD: &[u8] = b"LWSM";
 
     /// Flips a byte of the n-th large entry of the log.
@@ -226,7 +229,7 @@ mod tests {
         fs::write(path, bytes).unwrap();
     }
 
-    /// Must not happen: agents and clients take a cluster that lost changes for the one they know.
+    /// Agents and clients must not mistake a cluster that lost changes for the one they know.
     #[tokio::test]
     async fn accepting_log_loss_changes_the_cluster_id_and_keeps_an_intact_log() {
         let dir = tempfile::tempdir().unwrap();
@@ -253,7 +256,7 @@ mod tests {
         assert!(id(&view) != "first" && view.changes_since(before).is_none());
         node.shutdown().await.unwrap();
 
-        // The process ended between the two moves.
+        // The process exited between the two moves.
         fs::rename(dir.path().join(LOG), dir.path().join(NEW_LOG)).unwrap();
         finish(dir.path()).unwrap();
         assert!(dir.path().join(LOG).exists() && !dir.path().join(NEW_LOG).exists());

@@ -1,7 +1,7 @@
-//! The keys of the cluster that this server uses, and their record in State.
+//! The cluster keys that this server uses, and their record in State.
 //!
-//! While the keys are replaced, a Secret has the new ones and the present step. It is sealed with
-//! the CA's key, so that reading and writing Secrets does not make anybody a server
+//! During key rotation, a Secret contains the new keys and the current step. It is sealed with the
+//! CA key, so that access to Secrets does not grant server privileges
 //! (docs/adr/0067-replaced-keys.md).
 
 use std::collections::BTreeMap;
@@ -25,8 +25,8 @@ const RECORD_TYPE: &str = "mainstay.io/keys";
 /// Characters of a CA's hash that name its copy of the record.
 const NAME_LENGTH: usize = 16;
 
-/// Seconds for which tokens of a replaced key stay valid: longer than the year for which pods get
-/// them.
+/// Seconds for which tokens signed by a rotated key stay valid: longer than the one-year lifetime
+/// of pod tokens.
 const TOKEN_SECONDS: i64 = 366 * 86_400;
 
 /// A CA as PEM texts.
@@ -48,21 +48,21 @@ impl PemCa {
     }
 }
 
-/// A key that signs tokens no more.
+/// A key that no longer signs tokens.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct RetiredKey {
     /// The public half, as a JSON Web Key.
     key: Value,
-    /// The end of its last token.
+    /// When its last token expires.
     until: Timestamp,
 }
 
-/// The new keys, and the present step of the replacement.
+/// The new keys and the current rotation step.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct KeyRecord {
     pub(crate) rotation: Rotation,
-    /// The CA before, as long as servers show its certificates.
+    /// The previous CA, while servers still present certificates from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     old: Option<PemCa>,
     new: PemCa,
@@ -147,23 +147,23 @@ fn name(ca: &Ca) -> Option<String> {
 /// The keys of the cluster that this server uses.
 #[derive(Clone)]
 pub(crate) struct Keys {
-    /// Signs the certificates of nodes and people.
+    /// Signs node and user certificates.
     pub(crate) ca: Ca,
-    /// Signs the certificates that servers show.
+    /// Signs the certificates that servers present.
     pub(crate) server_ca: Ca,
-    /// The certificates of the accepted CAs, the one that signs first.
+    /// The certificates of the trusted CAs, with the signing CA first.
     pub(crate) roots: String,
     /// Signs tokens.
     pub(crate) token_key: TokenKey,
     /// Other keys whose tokens are valid, each until a time.
     others: Vec<(TokenVerifier, Timestamp)>,
-    /// The record from which these keys are.
+    /// The record that these keys come from.
     pub(crate) record: Option<KeyRecord>,
 }
 
 impl Keys {
-    /// The keys in a server's folder.
-    pub(crate) fn of_folder(files: &KeyFiles) -> Result<Self, pki::Error> {
+    /// The keys in a server's data directory.
+    pub(crate) fn from_data_dir(files: &KeyFiles) -> Result<Self, pki::Error> {
         let ca = files.ca()?;
         Ok(Self {
             server_ca: ca.clone(),
@@ -175,7 +175,7 @@ impl Keys {
         })
     }
 
-    /// Whether people with certificates of a replaced CA should get new ones.
+    /// Whether users with certificates from the old CA should get new ones.
     pub(crate) fn is_renewing(&self) -> bool {
         self.record.as_ref().is_some_and(|record| record.rotation.step == Step::Renew)
     }
@@ -185,7 +185,7 @@ impl Keys {
         self.record.as_ref().map_or(0, |record| record.rotation.number)
     }
 
-    /// The keys that a record asks for.
+    /// The keys that a record specifies.
     pub(crate) fn with(&self, record: KeyRecord) -> Result<Self, pki::Error> {
         let step = record.rotation.step;
         let new = record.new.read()?;
@@ -206,15 +206,15 @@ impl Keys {
         let roots = match step {
             Step::Accept => [before.certificate(), new.certificate()].concat(),
             Step::Renew => [new.certificate(), before.certificate()].concat(),
-            // The other servers may still show certificates of the old CA.
+            // The other servers may still present certificates from the old CA.
             Step::Show => with_first(new.certificate(), &self.roots),
             Step::Done => new.certificate().to_owned(),
         };
         Ok(Self { ca, server_ca: before, roots, token_key, others, record: Some(record) })
     }
 
-    /// The certificates of the accepted CAs for a machine that joins: the one that the servers show
-    /// comes first, because agents of older releases read no other.
+    /// The trusted CA certificates for a joining node. The CA that servers present comes first,
+    /// because agents of older releases read only the first.
     pub(crate) fn roots_for_joiners(&self) -> String {
         with_first(self.server_ca.certificate(), &self.roots)
     }
@@ -228,7 +228,7 @@ impl Keys {
         cas.map(|ca| pki::FrontProxyCa::of(ca)?.certificate()).collect()
     }
 
-    /// Writes the keys into a server's folder.
+    /// Writes the keys to a server's data directory.
     pub(crate) fn save(&self, files: &KeyFiles) -> Result<(), pki::Error> {
         files.replace_ca(&self.ca, &self.roots)?;
         if files.token_key()?.pem() != self.token_key.pem() {
@@ -269,7 +269,7 @@ mod tests {
     const NOW: Timestamp = Timestamp(1_790_000_000_000);
     const DAY: i64 = 86_400;
 
-    /// A server's folder, and the keys that it uses.
+    /// A server's data directory, and the keys that it uses.
     struct Server {
         _dir: tempfile::TempDir,
         files: KeyFiles,
@@ -282,7 +282,7 @@ mod tests {
             let files = KeyFiles::new(dir.path());
             files.write_ca(ca).unwrap();
             files.write_token_key(token_key).unwrap();
-            let keys = Keys::of_folder(&files).unwrap();
+            let keys = Keys::from_data_dir(&files).unwrap();
             Self { _dir: dir, files, keys }
         }
 
@@ -290,7 +290,7 @@ mod tests {
         fn take(&mut self, state: &State) {
             let record = KeyRecord::read(state.view(), &self.keys.ca).unwrap();
             self.keys.with(record).unwrap().save(&self.files).unwrap();
-            self.keys = Keys::of_folder(&self.files).unwrap();
+            self.keys = Keys::from_data_dir(&self.files).unwrap();
             let record = KeyRecord::read(state.view(), &self.keys.ca).unwrap();
             self.keys = self.keys.with(record).unwrap();
         }
@@ -303,8 +303,8 @@ mod tests {
         assert!(matches!(outcomes[0], Outcome::Done(_)), "{outcomes:?}");
     }
 
-    /// Must not happen: between two steps one server refuses a certificate or a token that another
-    /// one makes, or who reads the Secret gets the keys.
+    /// Between two steps, no server may reject a certificate or token issued by another, and
+    /// reading the Secret must not reveal the keys.
     #[test]
     fn servers_one_rotation_step_apart_accept_each_others_certificates_and_tokens() {
         let (old, old_tokens) = (Ca::generate("a", NOW).unwrap(), TokenKey::generate().unwrap());
@@ -328,7 +328,7 @@ mod tests {
             for (one, other) in [(&ahead, &behind), (&behind, &ahead)] {
                 let accepted = pki::root_hashes(&other.keys.roots);
                 for ca in [&one.keys.ca, &one.keys.server_ca] {
-                    // The last step begins when nobody shows certificates of the old CA.
+                    // The last step starts when no certificates from the old CA are in use.
                     assert!(accepted.contains(&ca.hash().unwrap()), "{:?}", record.rotation.step);
                 }
                 let front_proxy = pki::FrontProxyCa::of(&one.keys.ca).unwrap().certificate();
@@ -353,7 +353,7 @@ mod tests {
         assert_eq!(behind.keys.public_token_keys(year).len(), 1);
         assert_eq!(behind.keys.open_token(&first, year), None, "its last token has run out");
         assert!(KeyRecord::read(state.view(), &old).is_none(), "the old key opens nothing more");
-        // The next replacement goes on from here.
+        // The next rotation continues from here.
         let next = KeyRecord::begin(&behind.keys, "c", DAY, year).unwrap();
         assert!(next.rotation.number > record.rotation.number);
     }

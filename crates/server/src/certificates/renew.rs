@@ -1,5 +1,5 @@
-//! The keys in the server's folder: renews them in time, takes those that replace the cluster's,
-//! and passes all to the listener and the clients.
+//! The keys in the server's data directory: renews them before expiry, picks up rotated cluster
+//! keys, and passes them to the listener and the clients.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,13 +16,13 @@ use super::{
 };
 use crate::clock;
 
-/// Longest time in seconds between two checks of the certificates.
+/// Maximum seconds between two certificate checks.
 const LOOK_SECONDS_MAX: u64 = 86_400;
 
 /// Seconds until a failed renewal (a full disk) is tried again.
 const RETRY_SECONDS: u64 = 60;
 
-/// The names of the keys in a server's folder: the server's own key, and the administrator's key
+/// The key names in a server's data directory: the server's own key, and the administrator's key
 /// from `mainstay init`.
 const NAMES: [&str; 2] = [SERVER, "admin"];
 
@@ -41,9 +41,9 @@ pub(crate) struct Keyring {
 }
 
 impl Keyring {
-    /// Reads the keys and renews the due ones at once.
+    /// Reads the keys and immediately renews those that are due.
     pub(crate) fn open(files: KeyFiles, names: Vec<String>) -> Result<Self, pki::Error> {
-        let keys = Keys::of_folder(&files)?;
+        let keys = Keys::from_data_dir(&files)?;
         if let Err(error) = renew_due(&files, &keys, &names) {
             tracing::warn!(event = "certificate not renewed", %error);
         }
@@ -80,14 +80,14 @@ impl Keyring {
         self.agents.subscribe()
     }
 
-    /// Takes the new keys of the cluster when they are replaced, and checks the own ones daily, and
-    /// earlier when one becomes due before that, until `stop`.
+    /// Picks up rotated cluster keys, and checks this server's certificates daily, or sooner if one
+    /// is due earlier, until `stop`.
     pub(crate) async fn run(self, mut views: watch::Receiver<View>, stop: CancellationToken) {
         let mut seen = None;
         loop {
             let view = views.borrow_and_update().clone();
             let looked = self.take(&view, &mut seen).and_then(|()| self.look());
-            // A kept View holds objects that were deleted since.
+            // Holding a View keeps deleted objects in memory.
             drop(view);
             let has_failed = looked.is_err();
             let pause = looked.unwrap_or_else(|error| {
@@ -106,8 +106,8 @@ impl Keyring {
         }
     }
 
-    /// Takes the keys that State has, when their record changed; `seen` is the revision of the last
-    /// one. A record of an earlier step does not count: somebody may have kept it and put it back.
+    /// Loads the keys from State if their record changed; `seen` is the revision of the last one. A
+    /// record from an earlier step is ignored: it may have been saved and replayed.
     fn take(&self, view: &View, seen: &mut Option<Revision>) -> Result<(), pki::Error> {
         let revision = keys::revision(view);
         if *seen == revision {
@@ -115,16 +115,16 @@ impl Keyring {
         }
         *seen = revision;
         let known = self.keys.borrow().clone();
-        // Until a server has done the first new step, it can read the record with the old key
-        // alone.
+        // Until a server has completed the first new step, it can only read the record with the old
+        // key.
         let record =
             [&known.ca, &known.server_ca].into_iter().find_map(|ca| KeyRecord::read(view, ca));
         let Some(record) = record.filter(|record| record.rotation.number >= known.number()) else {
             if revision.is_some() {
                 tracing::warn!(
                     event = "keys not taken",
-                    "this server cannot read them: if it was away while the cluster's keys were \
-                     replaced, remove its folder and join again"
+                    "this server cannot decrypt the new keys; if it was offline during key rotation, remove its \
+                     data directory and rejoin"
                 );
             }
             return Ok(());
@@ -178,7 +178,7 @@ fn configs(files: &KeyFiles, keys: &Keys) -> Result<Configs, pki::Error> {
     ))
 }
 
-/// Renews the keys that are due, that a replaced CA has signed, or that lack one of the server's
+/// Renews the keys that are due, were signed by the old CA, or are missing one of the server's
 /// `names`; returns whether there were any.
 fn renew_due(files: &KeyFiles, keys: &Keys, names: &[String]) -> Result<bool, pki::Error> {
     let mut any = false;
@@ -240,7 +240,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let keys = KeyFiles::new(dir.path());
         let ca = Ca::generate("t", clock::now()).unwrap();
-        // The last third of the validity begins in about two seconds: `not_before` is 300 s early.
+        // The last third of the validity starts in about two seconds: `not_before` is 300 s early.
         let (third, early) = ((90 * 86_400 + 300) / 3, 300);
         let ago = 90 * 86_400 - third;
         keys.write_issued("server", &issued(&ca, "s", 0, 2 - ago)).unwrap();

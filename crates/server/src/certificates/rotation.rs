@@ -1,5 +1,5 @@
-//! Replaces the keys of the cluster: the leader begins the steps, and every server takes them from
-//! State (`renew`). `controllers::cluster::rotation` decides when a step may begin.
+//! Rotates the cluster keys: the leader starts each step, and every server picks it up from State
+//! (`renew`). `controllers::cluster::rotation` decides when a step can start.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +19,7 @@ use controllers::cluster::rotation::{
 };
 use futures_util::future::join_all;
 use model::{NodeName, Revision, Timestamp};
-use pki::{AskLimits, Identity, Validity, root_hashes};
+use pki::{Identity, RequestLimits, Validity, root_hashes};
 use report::{KeysReport, ReplacementReport};
 use serde::{Deserialize, Serialize};
 use state::Outcome;
@@ -37,36 +37,36 @@ use crate::{
     http::leader_client::exchange,
     leader_tasks::dispatch::Dispatch,
     membership::{
-        join::{JoinRefusal, unavailable},
+        join::{JoinRejection, unavailable},
         members::administrator,
     },
 };
 
-/// The path on which administrators read how far a replacement is, and change it.
+/// The path where administrators read and control a key rotation.
 const PATH: &str = "/mainstay/v1/keys";
 
-/// The path on which the leader asks another server how far it is.
+/// The path where the leader queries another server's progress.
 const SERVER_PATH: &str = "/mainstay/v1/keys/server";
 
-/// The path on which a follower asks the leader for the report.
+/// The path where a follower requests the report from the leader.
 const REPORT_PATH: &str = "/mainstay/v1/keys/report";
 
-/// Time between two looks at the machines while keys are replaced.
+/// Interval for checking servers and nodes during key rotation.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Time that another server may take for its answer.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// Timeout for another server's response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Most bytes of a request.
+/// Maximum request size in bytes.
 const BODY_BYTES_MAX: usize = 1 << 10;
 
-/// Most bytes of another server's answer.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of another server's response in bytes.
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// Most people with old certificates that a server remembers, to name them.
+/// Maximum number of users with old certificates that a server tracks for reporting.
 const PEOPLE_MAX: usize = 100;
 
-/// Longest time for which a replaced CA may count, in days: people's kubeconfigs last a year.
+/// Maximum number of days that the old CA can stay trusted: user kubeconfigs are valid for a year.
 const KEEP_DAYS_MAX: u32 = 366;
 
 const DAY_SECONDS: i64 = 86_400;
@@ -75,17 +75,17 @@ const DAY_SECONDS: i64 = 86_400;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum KeysRequest {
-    /// Replace the keys of the cluster, and accept the old CA for so many days.
+    /// Rotate the cluster keys, and keep trusting the old CA for a number of days.
     #[serde(rename_all = "camelCase")]
     Replace {
-        /// The days.
+        /// The number of days.
         keep_days: u32,
     },
-    /// Do not wait for people any longer.
+    /// Stop waiting for users.
     Finish,
 }
 
-/// Replaces the keys of the cluster.
+/// Rotates the cluster keys.
 #[derive(Clone)]
 pub(crate) struct Rotations {
     pub(crate) store: Store,
@@ -94,13 +94,14 @@ pub(crate) struct Rotations {
     pub(crate) latecomers: Latecomers,
 }
 
-/// People who came to this server with a certificate of a replaced CA, each with the last time.
+/// Users who connected to this server with a certificate from the old CA, and when each was last
+/// seen.
 #[derive(Clone, Default)]
 pub(crate) struct Latecomers(Arc<Mutex<BTreeMap<String, Timestamp>>>);
 
 impl Latecomers {
-    /// Notes a peer, if it is a person with an old certificate. Machines renew theirs by
-    /// themselves.
+    /// Records a peer if it is a user with an old certificate. Nodes and servers renew theirs
+    /// automatically.
     pub(crate) fn note(&self, peer: &Identity, keys: &Keys) {
         let is_machine = |group: &String| ["system:nodes", SERVERS_GROUP].contains(&group.as_str());
         let is_renewed = || keys.ca.name().is_ok_and(|name| name == peer.issuer);
@@ -119,13 +120,13 @@ impl Latecomers {
     }
 }
 
-/// What a server answers about its keys.
+/// A server's report on its keys.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct ServerKeys {
     /// The number of the last step that it has done.
     number: u64,
-    /// Its latecomers.
+    /// The users it has seen with old certificates.
     people: BTreeSet<String>,
 }
 
@@ -140,7 +141,7 @@ pub(crate) fn router(rotations: Rotations) -> Router {
 }
 
 impl Rotations {
-    /// Begins the due steps while this server leads, until `stop`.
+    /// Starts the due steps while this server is the leader, until `stop`.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut roles = self.store.roles();
         loop {
@@ -172,7 +173,7 @@ impl Rotations {
         let (record, stored) = self.record(&keys);
         let Some(record) = record else {
             let Some(known) = &keys.record else { return Ok(()) };
-            tracing::warn!(event = "keys stored again", "somebody had changed their Secret");
+            tracing::warn!(event = "keys stored again", "the keys Secret had been modified");
             return self.write(stored, known).await;
         };
         if clock::now() < record.rotation.due_at() {
@@ -199,7 +200,8 @@ impl Rotations {
         }
     }
 
-    /// How far the servers and the nodes are, and the latecomers of all servers.
+    /// The progress of servers and nodes, and the users that any server has seen with old
+    /// certificates.
     async fn look(&self, keys: &Keys) -> (Machines, BTreeSet<String>) {
         let roots = root_hashes(&keys.roots);
         let signer = keys.ca.hash().unwrap_or_default();
@@ -222,7 +224,7 @@ impl Rotations {
         (Machines { servers: progress_of(found), nodes }, people)
     }
 
-    async fn servers(&self, keys: &Keys) -> ServerAnswers {
+    async fn servers(&self, keys: &Keys) -> ServerResponses {
         let own = self.store.id();
         let ask = |member: raft::Member| async move {
             let found = match member.id == own {
@@ -241,7 +243,11 @@ impl Rotations {
     }
 
     async fn ask(&self, address: &str) -> Result<ServerKeys, ServerProgress> {
-        let limits = AskLimits { connect: ANSWER_MAX, answer: ANSWER_MAX, bytes: ANSWER_BYTES_MAX };
+        let limits = RequestLimits {
+            connect: RESPONSE_TIMEOUT,
+            answer: RESPONSE_TIMEOUT,
+            bytes: RESPONSE_BYTES_MAX,
+        };
         let answer = pki::post(self.store.tls(), address, SERVER_PATH, b"{}".to_vec(), limits);
         let answer = answer.await.map_err(|_| ServerProgress::Silent)?;
         if answer.status == StatusCode::NOT_FOUND {
@@ -271,54 +277,58 @@ impl Rotations {
         }
     }
 
-    /// The record that a request asks for, and the deed in words.
+    /// The record that results from a request, and a description of the action.
     async fn changed(
         &self,
         keys: &Keys,
         record: Option<KeyRecord>,
         request: KeysRequest,
-    ) -> Result<(KeyRecord, String), JoinRefusal> {
+    ) -> Result<(KeyRecord, String), JoinRejection> {
         let open = record.filter(|record| record.rotation.is_open());
         match (request, open) {
             (KeysRequest::Replace { keep_days }, None) => self.begin(keys, keep_days).await,
-            (KeysRequest::Replace { .. }, Some(_)) => {
-                Err(conflict("the keys are being replaced: `mainstay keys list` shows the step"))
-            }
+            (KeysRequest::Replace { .. }, Some(_)) => Err(conflict(
+                "a key rotation is already in progress; run `mainstay keys list` to see the current step",
+            )),
             (KeysRequest::Finish, Some(record)) => {
                 let rotation = Rotation { keep_until: clock::now(), ..record.rotation };
-                let what = "no longer waits for people who know the old CA alone";
+                let what = "stopped waiting for users who only have the old CA";
                 Ok((record.at(rotation, &keys.token_key), what.to_owned()))
             }
-            (KeysRequest::Finish, None) => {
-                Err(conflict("no keys are being replaced: `mainstay keys replace` begins"))
-            }
+            (KeysRequest::Finish, None) => Err(conflict(
+                "no key rotation is in progress; start one with `mainstay keys replace`",
+            )),
         }
     }
 
-    async fn begin(&self, keys: &Keys, days: u32) -> Result<(KeyRecord, String), JoinRefusal> {
+    async fn begin(&self, keys: &Keys, days: u32) -> Result<(KeyRecord, String), JoinRejection> {
         if days > KEEP_DAYS_MAX {
-            let why = format!("the old CA may stay for at most {KEEP_DAYS_MAX} days");
-            return Err(JoinRefusal::new(StatusCode::BAD_REQUEST, "BadRequest", why));
+            let why = format!("the old CA can be kept for at most {KEEP_DAYS_MAX} days");
+            return Err(JoinRejection::new(StatusCode::BAD_REQUEST, "BadRequest", why));
         }
         let why = hindrances(&progress_of(self.servers(keys).await));
         if !why.is_empty() {
-            return Err(conflict(format!("every server must take part: {}", why.join("; "))));
+            return Err(conflict(format!(
+                "all servers must take part in a key rotation: {}",
+                why.join("; ")
+            )));
         }
         let id = format!("{:016x}", rand::random::<u64>());
         let record = KeyRecord::begin(keys, &id, i64::from(days) * DAY_SECONDS, clock::now());
-        let what = format!("replaces the keys of the cluster; the old CA counts for {days} days");
+        let what =
+            format!("started rotating the cluster keys; the old CA remains valid for {days} days");
         Ok((record.map_err(unavailable)?, what))
     }
 }
 
-fn conflict(why: impl ToString) -> JoinRefusal {
-    JoinRefusal::new(StatusCode::CONFLICT, "Conflict", why)
+fn conflict(why: impl ToString) -> JoinRejection {
+    JoinRejection::new(StatusCode::CONFLICT, "Conflict", why)
 }
 
-/// What each server answers, by its address, or why it answers nothing.
-type ServerAnswers = Vec<(String, Result<ServerKeys, ServerProgress>)>;
+/// Each server's response by address, or why it did not respond.
+type ServerResponses = Vec<(String, Result<ServerKeys, ServerProgress>)>;
 
-fn progress_of(found: ServerAnswers) -> Vec<(String, ServerProgress)> {
+fn progress_of(found: ServerResponses) -> Vec<(String, ServerProgress)> {
     let progress = |found: Result<ServerKeys, ServerProgress>| match found {
         Ok(keys) => ServerProgress::Did(keys.number),
         Err(progress) => progress,
@@ -345,15 +355,15 @@ fn printed(rotation: &Rotation, machines: Machines, people: BTreeSet<String>) ->
 async fn read(
     State(rotations): State<Rotations>,
     peer: Option<Extension<Peer>>,
-) -> Result<Json<KeysReport>, JoinRefusal> {
+) -> Result<Json<KeysReport>, JoinRejection> {
     administrator(peer)?;
     let leader = rotations.store.roles().borrow().leader.clone();
-    // Only the leader knows how far the nodes are.
+    // Only the leader knows the progress of the nodes.
     match leader.filter(|_| !rotations.store.is_leader()) {
         Some(leader) => {
             let tls = rotations.store.tls();
             let report =
-                exchange(tls, &leader.address, REPORT_PATH, b"{}".to_vec(), 2 * ANSWER_MAX);
+                exchange(tls, &leader.address, REPORT_PATH, b"{}".to_vec(), 2 * RESPONSE_TIMEOUT);
             report.await.map(Json).map_err(unavailable)
         }
         None => Ok(Json(rotations.report().await)),
@@ -365,10 +375,10 @@ async fn change(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<KeysRequest>,
-) -> Result<(Extension<Deed>, Json<KeysReport>), JoinRefusal> {
+) -> Result<(Extension<Deed>, Json<KeysReport>), JoinRejection> {
     let peer = administrator(peer)?;
     if !rotations.store.is_leader() {
-        return Err(JoinRefusal::elsewhere(&rotations.store));
+        return Err(JoinRejection::elsewhere(&rotations.store));
     }
     let keys = rotations.keys.borrow().clone();
     let (record, stored) = rotations.record(&keys);
@@ -377,7 +387,7 @@ async fn change(
     let mut keys = rotations.keys.clone();
     let number = record.rotation.number;
     let taken = keys.wait_for(|keys| keys.number() >= number);
-    if tokio::time::timeout(ANSWER_MAX, taken).await.is_err() {
+    if tokio::time::timeout(RESPONSE_TIMEOUT, taken).await.is_err() {
         tracing::warn!(event = "keys not taken yet", number);
     }
     let what = format!("{} {what}", peer.user);
@@ -385,19 +395,21 @@ async fn change(
     Ok((deed, Json(rotations.report().await)))
 }
 
-/// Refuses everybody but servers.
-fn is_server(peer: Option<Extension<Peer>>) -> Result<(), JoinRefusal> {
+/// Denies callers that are not servers.
+fn is_server(peer: Option<Extension<Peer>>) -> Result<(), JoinRejection> {
     let is_one = |peer: Extension<Peer>| peer.groups.iter().any(|group| group == SERVERS_GROUP);
     match peer.is_some_and(is_one) {
         true => Ok(()),
-        false => Err(JoinRefusal::forbidden("only servers of this cluster may ask this")),
+        false => {
+            Err(JoinRejection::forbidden("only servers of this cluster can make this request"))
+        }
     }
 }
 
 async fn server_keys(
     State(rotations): State<Rotations>,
     peer: Option<Extension<Peer>>,
-) -> Result<Json<ServerKeys>, JoinRefusal> {
+) -> Result<Json<ServerKeys>, JoinRejection> {
     is_server(peer)?;
     let keys = rotations.keys.borrow().clone();
     Ok(Json(rotations.own(&keys)))
@@ -406,7 +418,7 @@ async fn server_keys(
 async fn report_of_leader(
     State(rotations): State<Rotations>,
     peer: Option<Extension<Peer>>,
-) -> Result<Json<KeysReport>, JoinRefusal> {
+) -> Result<Json<KeysReport>, JoinRejection> {
     is_server(peer)?;
     Ok(Json(rotations.report().await))
 }

@@ -20,14 +20,14 @@ use crate::{Store, clock};
 /// Seconds until a certificate that could not be stored is tried again.
 const RETRY_SECONDS: u64 = 2;
 
-/// Signs the due requests whenever this server leads, until `stop`.
+/// Signs pending requests while this server is the leader, until `stop`.
 pub(crate) async fn run(store: Store, keys: watch::Receiver<Arc<Keys>>, stop: CancellationToken) {
     let (mut views, mut roles) = (store.views(), store.roles());
     loop {
         let view = views.borrow_and_update().clone();
         let leads = roles.borrow_and_update().is_leader;
         let ca = keys.borrow().ca.clone();
-        let written = !leads || answer_all(&store, &ca, &view).await;
+        let written = !leads || process_pending(&store, &ca, &view).await;
         drop(view);
         let retry = tokio::time::sleep(Duration::from_secs(RETRY_SECONDS));
         tokio::select! {
@@ -39,8 +39,8 @@ pub(crate) async fn run(store: Store, keys: watch::Receiver<Arc<Keys>>, stop: Ca
     }
 }
 
-/// Answers all due requests; false when a request must be tried again.
-async fn answer_all(store: &Store, ca: &Ca, view: &View) -> bool {
+/// Processes all pending requests; false if one must be retried.
+async fn process_pending(store: &Store, ca: &Ca, view: &View) -> bool {
     let mut written = true;
     for order in &signing::due(view) {
         written &= write(store, ca, order).await;
@@ -48,7 +48,7 @@ async fn answer_all(store: &Store, ca: &Ca, view: &View) -> bool {
     written
 }
 
-/// Answers one request; false when it must be tried again.
+/// Processes one request; false if it must be retried.
 async fn write(store: &Store, ca: &Ca, order: &Order<'_>) -> bool {
     let name = &order.object.key().name;
     let done = store.propose(answer(ca, order)).await;
@@ -59,7 +59,7 @@ async fn write(store: &Store, ca: &Ca, order: &Order<'_>) -> bool {
     done.is_ok()
 }
 
-/// The commands that record the answer to one request.
+/// The commands that record the result of one request.
 fn answer(ca: &Ca, order: &Order<'_>) -> Vec<Command> {
     let now = clock::now();
     let signed = match &order.answer {

@@ -14,12 +14,12 @@ use config::{GithubAppConfig, SourceConfig};
 use git::{Auth, PasswordSource};
 use hyper::{Request, Uri, header};
 use model::Timestamp;
-use pki::{AskLimits, ExternalClient, RsaTokenKey, TrustAnchors};
+use pki::{ExternalClient, RequestLimits, RsaTokenKey, TrustAnchors};
 use serde_json::{Value, json};
 
 use crate::{Error, clock};
 
-/// Seconds for which a token is reused. The rest of its hour is for transfers that have begun.
+/// Seconds for which a token is reused. The rest of its hour is left for transfers in progress.
 const REUSE_SECONDS: i64 = 45 * 60;
 
 /// Seconds by which the App's own token is valid before and after now. GitHub allows ten minutes,
@@ -28,16 +28,19 @@ const VALID_BEFORE_SECONDS: i64 = 60;
 const VALID_AFTER_SECONDS: i64 = 300;
 
 /// The limits of a request for a token; the response may list repositories.
-const LIMITS: AskLimits =
-    AskLimits { connect: Duration::from_secs(10), answer: Duration::from_secs(20), bytes: 1 << 20 };
+const LIMITS: RequestLimits = RequestLimits {
+    connect: Duration::from_secs(10),
+    answer: Duration::from_secs(20),
+    bytes: 1 << 20,
+};
 
 /// The credentials of a source with `githubApp`. GitHub is not contacted yet.
 pub(super) fn auth(source: &SourceConfig, app: &GithubAppConfig) -> Result<Auth, Error> {
     let wrong = |why: &str| Error::Config(format!("source.githubApp: {why}"));
     if source.password_file.is_some() || source.ssh_key_file.is_some() {
-        return Err(wrong("it replaces passwordFile and sshKeyFile; remove them"));
+        return Err(wrong("cannot be combined with passwordFile or sshKeyFile; remove them"));
     }
-    let api = api_url(&source.url).ok_or_else(|| wrong("source.url must begin with https://"))?;
+    let api = api_url(&source.url).ok_or_else(|| wrong("source.url must start with https://"))?;
     let installation = Installation {
         app_id: app.app_id,
         token_url: format!("{api}/app/installations/{}/access_tokens", app.installation_id),
@@ -111,9 +114,9 @@ impl Installation {
         if !status.is_success() {
             let message: String =
                 body["message"].as_str().unwrap_or_default().chars().take(200).collect();
-            bail!("it answered {status} {message:?}; check appId, installationId and the key");
+            bail!("GitHub returned {status} {message:?}; check appId, installationId and the key");
         }
-        Ok(body["token"].as_str().context("its response has no token")?.to_owned())
+        Ok(body["token"].as_str().context("the response contains no token")?.to_owned())
     }
 }
 

@@ -6,7 +6,7 @@ use config::ServerConfig;
 
 use crate::PKI;
 
-/// The folder of a server's log.
+/// The directory of a server's Raft log.
 pub(crate) const LOG: &str = "log";
 
 /// The address at which other servers reach this one: the configured address, or else the listening
@@ -33,7 +33,8 @@ pub(crate) fn raft_config(dir: &Path, config: &ServerConfig, address: SocketAddr
     }
 }
 
-/// The keys of the log are not beside the log: a copy of its folder alone can be read by nobody.
+/// The Raft log's keys are stored separately, so that a copy of its directory alone cannot be
+/// decrypted.
 fn log_keys(dir: &Path, config: &ServerConfig) -> raft::KeyFile {
     match &config.raft.key_file {
         Some(path) => raft::KeyFile { path: path.clone(), is_own: false },

@@ -16,8 +16,8 @@ use sops::Keyring;
 use super::{files::read, github_app, password_file::PasswordFile};
 use crate::Error;
 
-/// Refuses a source with which no server would start: hostile or malformed addresses and names,
-/// unreadable key files. No other machine is contacted.
+/// Rejects a source that would prevent a server from starting: malicious or malformed URLs and
+/// names, or unreadable key files. No other host is contacted.
 pub fn check_source(config: &SourceConfig) -> Result<(), Error> {
     remote(config)?;
     deadlines(config)?;
@@ -34,7 +34,7 @@ fn signing_key(config: &SourceConfig) -> Result<Option<SigningKey>, Error> {
     config.signing_key_file.as_ref().map(read).transpose()
 }
 
-/// The keys that open sealed files.
+/// The keys that decrypt sealed files.
 pub(crate) fn age_keys(config: &SourceConfig) -> Result<Keyring, Error> {
     let wrong = |field: &str, path: &Option<PathBuf>, why: String| {
         let path = path.clone().unwrap_or_default();
@@ -80,15 +80,16 @@ fn deadlines(config: &SourceConfig) -> Result<(), Error> {
     }
 }
 
-/// Refuses limits with which the repository could not be used.
+/// Rejects limits that would make the repository unusable.
 fn limits(config: &SourceConfig) -> Result<(), Error> {
     const FETCH_SECONDS_MAX: u64 = 86_400;
     if config.fetch_seconds.is_some_and(|seconds| !(1..=FETCH_SECONDS_MAX).contains(&seconds)) {
-        let why = format!("write a number from 1 to {FETCH_SECONDS_MAX}");
+        let why = format!("must be between 1 and {FETCH_SECONDS_MAX}");
         return Err(Error::Config(format!("source.fetchSeconds: {why}")));
     }
     if config.status_pushes_per_minute == Some(1) {
-        let why = "a commit's result takes two pushes: write 2 or more, or 0 for no limit";
+        let why =
+            "must be at least 2, or 0 for no limit: reporting a commit's result takes two pushes";
         return Err(Error::Config(format!("source.statusPushesPerMinute: {why}")));
     }
     Ok(())
@@ -101,7 +102,7 @@ pub(crate) fn remote(config: &SourceConfig) -> Result<Remote, Error> {
     if config.ca_file.is_some() {
         let wrong = |why: String| Error::Config(format!("source.caFile: {why}"));
         if !config.url.starts_with("https://") {
-            return Err(wrong("it applies only to https://; remove it".to_owned()));
+            return Err(wrong("only applies to https:// URLs; remove it".to_owned()));
         }
         anchors.client().map_err(|error| wrong(error.to_string()))?;
     }
@@ -166,7 +167,7 @@ pub(crate) fn spec(config: &SourceConfig) -> GitSourceSpec {
     }
 }
 
-/// Most status pushes in a minute by default: what GitHub recommends for one repository.
+/// The default maximum of status pushes per minute: GitHub's recommendation for one repository.
 const PUSHES_PER_MINUTE: usize = 6;
 
 /// What the status writer may push to a remote.
@@ -196,6 +197,6 @@ mod tests {
             assert_eq!(policy.pushes_per_minute.map(NonZero::get), limit, "{text}");
         }
         let source = config::read_yaml(b"{url: /a, statusPushesPerMinute: 1}").unwrap();
-        assert!(check_source(&source).unwrap_err().to_string().contains("2 or more"));
+        assert!(check_source(&source).unwrap_err().to_string().contains("at least 2"));
     }
 }

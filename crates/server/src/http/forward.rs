@@ -1,9 +1,10 @@
-//! The leader's side of requests from followers: log entries, writes that become commits, and news
-//! about remotes.
+//! The leader's side of requests from followers: Raft log entries, writes that become commits, and
+//! sync requests.
 //!
-//! A follower decides with its own View, which is as new as the write needs (after a barrier). Each
-//! entry carries its assumptions, so the leader only has to propose it. Only servers may send these
-//! requests; their certificates prove it (docs/adr/0012-writes-through-any-server.md).
+//! A follower decides using its own View, which is as recent as the write requires (after a
+//! barrier). Each entry carries its preconditions, so the leader only has to propose it. Only
+//! servers can send these requests, and they authenticate by certificate
+//! (docs/adr/0012-writes-through-any-server.md).
 
 use std::sync::Arc;
 
@@ -32,22 +33,22 @@ use crate::{
     },
     membership::{
         silence,
-        silence::{SILENCE_PATH, Silence},
+        silence::{REACHABILITY_PATH, Silence},
     },
     nudge::SyncTrigger,
 };
 
-/// Most bytes of a request with news about a remote.
+/// Maximum size of a sync request in bytes.
 const SYNC_BYTES_MAX: usize = 1 << 10;
 
-/// Most bytes of a write: two versions of an object, with room for the overhead of JSON.
+/// Maximum size of a write in bytes: two versions of an object, plus JSON overhead.
 const WRITE_BYTES_MAX: usize = 8 << 20;
 
-/// The paths for entries, writes and news from other servers.
+/// The routes for entries, writes and sync requests from other servers.
 pub(crate) fn router(store: Store, main_source: Arc<SourceSync>, nudge: SyncTrigger) -> Router {
     let entries = Router::new()
         .route(PATH, post(propose))
-        .route(SILENCE_PATH, post(silence))
+        .route(REACHABILITY_PATH, post(silence))
         .layer(DefaultBodyLimit::max(ENTRY_BYTES_MAX))
         .with_state(store);
     let writes = Router::new()
@@ -63,7 +64,7 @@ pub(crate) fn router(store: Store, main_source: Arc<SourceSync>, nudge: SyncTrig
     entries.merge(writes).merge(syncs)
 }
 
-/// The path on which other servers read the pages of this server's machine.
+/// The path where other servers reach this host's kubelet endpoints.
 pub(crate) fn pages(pages: NodePages) -> Router {
     let path = format!("{PAGES_PATH}/{{*page}}");
     Router::new().route(&path, get(page)).with_state(pages)
@@ -77,7 +78,7 @@ async fn page(
     check(peer.as_ref())?;
     let path = request.uri().path_and_query().map_or("", |path| path.as_str());
     let below = path.strip_prefix(PAGES_PATH).unwrap_or(path);
-    *request.uri_mut() = below.parse().map_err(|_| Failure::bad_request("the path is none"))?;
+    *request.uri_mut() = below.parse().map_err(|_| Failure::bad_request("invalid path"))?;
     presence::page(&pages, request).await
 }
 
@@ -94,7 +95,7 @@ async fn propose(
     Ok(Json(outcomes).into_response())
 }
 
-/// The answer for an entry that failed; [`crate::http::leader_client::forward_entry`] reads it.
+/// The error response for a failed entry; [`crate::http::leader_client::forward_entry`] parses it.
 fn refusal(error: &ProposeError) -> Failure {
     let (code, reason) = match error {
         ProposeError::NotLeader { .. } => (StatusCode::MISDIRECTED_REQUEST, "NotLeader"),
@@ -120,12 +121,12 @@ async fn silence(
     silence::silence(&store).map(Json).ok_or_else(none)
 }
 
-/// Refuses callers that are not servers.
+/// Denies callers that are not servers.
 pub(crate) fn check(peer: Option<&Extension<Peer>>) -> Result<(), Failure> {
     let trusted = |peer: &Extension<Peer>| peer.groups.iter().any(|g| g == SERVERS_GROUP);
     match peer.is_some_and(trusted) {
         true => Ok(()),
-        false => Err(Failure::forbidden("only servers of this cluster propose")),
+        false => Err(Failure::forbidden("only servers of this cluster can submit proposals")),
     }
 }
 
@@ -135,7 +136,7 @@ async fn commit(
     Json(request): Json<WriteRequest>,
 ) -> Result<Json<Result<CommitId, CommitFailure>>, Failure> {
     check(peer.as_ref())?;
-    // The task continues if the client disconnects: an unfinished commit would never be admitted.
+    // The task continues if the client disconnects: an unfinished commit would never be applied.
     let made = tokio::spawn(async move { main_source.commit(request).await });
     made.await.map(Json).map_err(|e| Failure::internal(e.to_string()))
 }
@@ -156,8 +157,8 @@ async fn sync(
     Json(news): Json<SyncScope>,
 ) -> Result<Json<()>, Failure> {
     check(peer.as_ref())?;
-    // Do not forward the news again: two servers that each consider the other the leader would do
-    // so for ever.
+    // Do not forward the request again: two servers that each consider the other the leader would
+    // loop forever.
     nudge.here(news);
     Ok(Json(()))
 }
@@ -176,7 +177,7 @@ mod tests {
     use super::*;
     use crate::http::leader_client::error_of;
 
-    /// Must not happen: a follower reports "not written" for an entry that may have been written.
+    /// A follower must not report "not written" for an entry that may have been written.
     #[test]
     fn leader_proposal_errors_survive_forwarding() {
         let says = |error: ProposeError| {

@@ -5,39 +5,40 @@ use std::{sync::Arc, time::Duration};
 use apiserver::{CommitFailure, Draft, RollbackRequest, WriteRequest, cli_routes::RollbackReport};
 use axum::http::StatusCode;
 use model::CommitId;
-use pki::{AskError, AskLimits};
+use pki::{HttpRequestError, RequestLimits};
 use raft::{Member, ProposeError};
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use state::Outcome;
 
-/// The path for proposals to the log.
+/// The path for proposals to the Raft log.
 pub(crate) const PATH: &str = "/mainstay/v1/propose";
 
 /// The path for writes that become commits.
 pub(crate) const COMMIT_PATH: &str = "/mainstay/v1/commit";
 
-/// The path for rollbacks that people ask for.
+/// The path for rollbacks requested by users.
 pub(crate) const ROLLBACK_PATH: &str = "/mainstay/v1/leader-rollback";
 
-/// The path for news: places where new commits may be.
+/// The path for sync requests, which specify where new commits may be.
 pub(crate) const SYNC_PATH: &str = "/mainstay/v1/look";
 
 /// The path for drafts: the changes that a write would make.
 pub(crate) const DRAFT_PATH: &str = "/mainstay/v1/draft";
 
-/// Seconds that a connection to the leader may take.
+/// Timeout in seconds for connecting to the leader.
 const DIAL_SECONDS_MAX: u64 = 5;
 
-/// Seconds that the leader may take for an answer, including its own election.
-const ANSWER_SECONDS_MAX: u64 = 20;
+/// Timeout in seconds for the leader's response, including its own election.
+const RESPONSE_SECONDS_MAX: u64 = 20;
 
 /// Seconds that the leader may take for a commit, including the commits before it and a slow
 /// remote.
 const COMMIT_SECONDS_MAX: u64 = 60;
 
-/// Most bytes of the leader's answer. An outcome is a number, or a refusal with its problems.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of the leader's response in bytes. An outcome is a number, or a rejection with its
+/// problems.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The places where new commits may be; each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -57,7 +58,7 @@ pub(crate) async fn request_sync(
     leader: &Member,
     news: SyncScope,
 ) -> anyhow::Result<()> {
-    let limit = Duration::from_secs(ANSWER_SECONDS_MAX);
+    let limit = Duration::from_secs(RESPONSE_SECONDS_MAX);
     let body = serde_json::to_vec(&news)?;
     exchange(tls, &leader.address, SYNC_PATH, body, limit).await
 }
@@ -73,7 +74,7 @@ pub(crate) async fn forward_draft(
     exchange(tls, &leader.address, DRAFT_PATH, bytes, limit).await
 }
 
-/// Asks the leader to make a commit.
+/// Asks the leader to create a commit.
 pub(crate) async fn forward_commit(
     tls: Arc<ClientConfig>,
     leader: &Member,
@@ -95,20 +96,20 @@ pub(crate) async fn forward_rollback(
     exchange(tls, &leader.address, ROLLBACK_PATH, bytes, limit).await
 }
 
-/// Asks the leader to propose an entry. After the entry was sent, only an answer proves that the
-/// log does not have the entry.
+/// Asks the leader to propose an entry. Once the entry is sent, only a response can prove that it
+/// is not in the Raft log.
 pub(crate) async fn forward_entry(
     tls: Arc<ClientConfig>,
     leader: &Member,
     entry: Vec<u8>,
 ) -> Result<Vec<Outcome>, ProposeError> {
     let bytes = entry.len();
-    let limits = limits(Duration::from_secs(ANSWER_SECONDS_MAX));
+    let limits = limits(Duration::from_secs(RESPONSE_SECONDS_MAX));
     let elsewhere = || ProposeError::NotLeader { leader: Some(leader.clone()) };
     let answer = pki::post(tls, &leader.address, PATH, entry, limits).await;
     let answer = answer.map_err(|error| match error {
-        AskError::Malformed(_) | AskError::Unreachable(_) => elsewhere(),
-        AskError::Unanswered(_) => ProposeError::Uncertain,
+        HttpRequestError::Malformed(_) | HttpRequestError::Unreachable(_) => elsewhere(),
+        HttpRequestError::Unanswered(_) => ProposeError::Uncertain,
     })?;
     let status = answer.status;
     let body = answer.body().map_err(|_| ProposeError::Uncertain)?;
@@ -122,7 +123,7 @@ pub(crate) async fn forward_entry(
     })
 }
 
-/// Sends a request to another server, and reads the answer.
+/// Sends a request to another server, and reads the response.
 pub(crate) async fn exchange<T: DeserializeOwned>(
     tls: Arc<ClientConfig>,
     address: &str,
@@ -138,13 +139,13 @@ pub(crate) async fn exchange<T: DeserializeOwned>(
     }
 }
 
-fn limits(answer: Duration) -> AskLimits {
+fn limits(answer: Duration) -> RequestLimits {
     let connect = Duration::from_secs(DIAL_SECONDS_MAX);
-    AskLimits { connect, answer, bytes: ANSWER_BYTES_MAX }
+    RequestLimits { connect, answer, bytes: RESPONSE_BYTES_MAX }
 }
 
-/// The error in an answer without outcomes, for an entry of this size. An older server answers
-/// every error with 503, whether the entry was written or not.
+/// The error in a response without outcomes, for an entry of this size. An older server returns 503
+/// for every error, whether or not the entry was written.
 pub(crate) fn error_of(status: StatusCode, message: &str, bytes: usize) -> ProposeError {
     match status {
         StatusCode::MISDIRECTED_REQUEST => ProposeError::NotLeader { leader: None },

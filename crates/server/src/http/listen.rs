@@ -50,27 +50,27 @@ use crate::{
 /// task and one buffer.
 const HANDSHAKE_SECONDS_MAX: u64 = 10;
 
-/// Most connections that are served at once: a few hundred agents, as many watches, and a reserve.
+/// Maximum number of concurrent connections: a few hundred agents, as many watches, and a reserve.
 /// Further connections wait in the kernel's backlog.
 const CONNECTIONS_MAX: usize = 8192;
 
-/// Most bytes of the head of an HTTP/1 request. A token has at most 16 KiB, and the other headers a
-/// few KiB more. If every connection sent a head of this size before its client is known, all of
-/// them would take half a GiB.
+/// Maximum size of HTTP/1 request headers in bytes. A token takes at most 16 KiB, and the other
+/// headers a few KiB more. If every connection sent headers of this size before authenticating,
+/// they would take half a GiB in total.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
-/// Seconds that the first byte of a connection, and the head of an HTTP/1 request, may take.
+/// Timeout in seconds for the first byte of a connection, and for HTTP/1 request headers.
 const HEAD_SECONDS_MAX: u64 = 30;
 
 /// Seconds that a connection may have no open request, as on Kubernetes' API servers; clients then
 /// open another connection.
 const IDLE_SECONDS_MAX: u64 = 90;
 
-/// Seconds that a connection may take to end after the server has asked for its end.
+/// Seconds that a connection gets to close after the server starts a graceful shutdown of it.
 const FAREWELL_SECONDS_MAX: u64 = 10;
 
-/// Seconds that a peer may go without reading its answer. Such a watcher holds a connection and no
-/// other resource; after this time it loses the connection.
+/// Seconds that a peer can go without reading its response. Such a watcher holds only a connection,
+/// which is closed after this time.
 const STALL_SECONDS_MAX: u64 = 60;
 
 /// The parts that serve the connections.
@@ -157,7 +157,8 @@ async fn connection(
     }
 }
 
-/// Ends when the peer is a node and gets shut out: its session and its watches must not go on.
+/// Completes when the peer is a node whose access is revoked: its session and watches must not
+/// continue.
 async fn until_shut_out(mut views: watch::Receiver<View>, peer: Option<Identity>) {
     if let Some(node) = peer.filter(is_node) {
         let is_out = |view: &View| is_shut_out(view, &node.user, node.issued_at);
@@ -178,8 +179,8 @@ fn is_node(peer: &Identity) -> bool {
     peer.user.starts_with("system:node:")
 }
 
-/// Whether a peer's certificate counts: a node that was deleted since is shut out, and is then
-/// served as somebody without a certificate.
+/// Whether a peer's certificate is still valid: a node deleted after it was issued is revoked, and
+/// is treated as a client without a certificate.
 fn is_trusted(store: &Store, peer: &Identity) -> bool {
     let is_out = is_node(peer) && is_shut_out(&store.view(), &peer.user, peer.issued_at);
     if is_out {
@@ -261,19 +262,19 @@ async fn http(
     }
 }
 
-/// The requests of one connection. Their begin and end wake no task, because there are many.
+/// The requests of one connection. Starting or finishing one wakes no task, because there are many.
 #[derive(Clone)]
 struct RequestCount(Arc<Count>);
 
 struct Count {
     begun: Instant,
-    /// The number of requests whose answers are not complete.
+    /// The number of requests whose responses are not complete.
     open: AtomicU64,
-    /// The time at which the last answer was complete, in milliseconds since the connection began.
+    /// When the last response completed, in milliseconds since the connection opened.
     answered: AtomicU64,
 }
 
-/// A request that is being answered.
+/// An in-flight request.
 struct Open(RequestCount);
 
 impl Default for RequestCount {
@@ -296,7 +297,7 @@ impl RequestCount {
         quiet.then(|| self.0.begun + answered)
     }
 
-    /// Ends when no request was open for `limit`.
+    /// Completes once no request has been open for `limit`.
     async fn idle(&self, limit: Duration) {
         loop {
             let now = Instant::now();
@@ -318,7 +319,7 @@ impl Drop for Open {
     }
 }
 
-/// The body of an answer; when it is dropped, the request counts as answered.
+/// A response body; dropping it marks the request as complete.
 struct Answer {
     body: Body,
     _open: Open,

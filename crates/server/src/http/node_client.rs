@@ -16,10 +16,11 @@ use state::View;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// Seconds in which a node must begin its answer; ten of them are for a pod to accept a connection.
+/// Seconds within which a node must start responding; ten of them are for a pod to accept a
+/// connection.
 const NODE_SECONDS_MAX: u64 = 15;
 
-/// Sends a request to a node's agent and returns the agent's answer.
+/// Sends a request to a node's agent and returns its response.
 pub(crate) async fn send_to_node(
     view: &View,
     tls: Arc<ClientConfig>,
@@ -27,25 +28,25 @@ pub(crate) async fn send_to_node(
     request: Request<Body>,
 ) -> Result<Response<Body>, Failure> {
     let address = agent_address(view, &node)?;
-    ask_in_time(tls, &node, address, request).await
+    request_with_timeout(tls, &node, address, request).await
 }
 
 /// Sends a request to a process of a node, and gives up after [`NODE_SECONDS_MAX`].
-pub(crate) async fn ask_in_time(
+pub(crate) async fn request_with_timeout(
     tls: Arc<ClientConfig>,
     node: &NodeName,
     address: SocketAddr,
     request: Request<Body>,
 ) -> Result<Response<Body>, Failure> {
-    let asking = ask_agent(tls, node, address, request);
+    let asking = request_agent(tls, node, address, request);
     let limit = Duration::from_secs(NODE_SECONDS_MAX);
     match tokio::time::timeout(limit, asking).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(error)) => {
-            let text = format!("node {node} at {address} does not answer: {error:#}");
+            let text = format!("node {node} at {address} is not responding: {error:#}");
             Err(Failure::unavailable(text))
         }
-        Err(_) => Err(Failure::timeout(format!("node {node} at {address} does not answer"))),
+        Err(_) => Err(Failure::timeout(format!("node {node} at {address} is not responding"))),
     }
 }
 
@@ -62,11 +63,11 @@ fn agent_address(view: &View, node: &NodeName) -> Result<SocketAddr, Failure> {
     });
     match (internal, port) {
         (Some(ip), Some(port)) => Ok(SocketAddr::new(ip, port)),
-        _ => Err(Failure::unavailable(format!("node {node} has not said where its agent serves"))),
+        _ => Err(Failure::unavailable(format!("node {node} has not reported its agent address"))),
     }
 }
 
-async fn ask_agent(
+async fn request_agent(
     tls: Arc<ClientConfig>,
     node: &NodeName,
     address: SocketAddr,

@@ -1,9 +1,9 @@
-//! The body of a request, which is read to its end even after the answer.
+//! A request body that is drained even after the response is sent.
 //!
-//! A client that calls too often, or without credentials, gets its answer before the body is read.
-//! If the rest of the body were dropped, HTTP/2 would reset the stream, and a client that still
-//! sends might see the reset instead of the answer. So the server reads the rest and discards it,
-//! within limits.
+//! A rate-limited or unauthenticated client gets its response before the body is read. If the rest
+//! of the body were dropped, HTTP/2 would reset the stream, and a client that is still sending
+//! might see the reset instead of the response. So the server reads and discards the rest, within
+//! limits.
 
 use std::{
     pin::Pin,
@@ -15,8 +15,8 @@ use axum::body::{Body, Bytes};
 use futures_util::StreamExt;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 
-/// Most bytes that are discarded: the limit for a delivery to a hook. For a client that sends more,
-/// the stream is reset.
+/// Maximum bytes to discard: the webhook payload limit. If a client sends more, the stream is
+/// reset.
 const REST_BYTES_MAX: usize = 1 << 20;
 
 /// Time for reading the rest.
@@ -88,7 +88,7 @@ mod tests {
 
     use super::*;
 
-    /// Must not happen: a stream is reset while the client still sends.
+    /// A stream must not be reset while the client is still sending.
     #[tokio::test]
     async fn early_response_lets_the_client_finish_sending_its_body() {
         let (near, far) = tokio::io::duplex(1 << 16);

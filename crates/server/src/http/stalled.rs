@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, Sleep},
 };
 
-/// Passes all bytes through; a write fails when there was no room for it during `limit`.
+/// Passes all bytes through; a write fails if it is blocked for `limit`.
 pub(crate) struct Moving<T> {
     io: T,
     limit: Duration,

@@ -1,7 +1,7 @@
-//! Orders certificates from the configured ACME server while this server leads.
+//! Orders certificates from the configured ACME server while this server is the leader.
 //!
-//! `controllers::acme` finds the certificates that are due and stores the results; nodes answer the
-//! challenges of the ACME server (RFC 8555, HTTP-01). Orders are rare, so one runs at a time.
+//! `controllers::acme` finds the certificates that are due and stores the results; nodes respond to
+//! the ACME server's challenges (RFC 8555, HTTP-01). Orders are rare, so one runs at a time.
 
 use std::{
     collections::BTreeMap,
@@ -30,26 +30,26 @@ use tokio_util::sync::CancellationToken;
 use super::{acme_timing, dispatch::Dispatch};
 use crate::{Error, Store, clock, notifications::is_this_machine};
 
-/// The longest time for one answer of the ACME server.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+/// Timeout for one response from the ACME server.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The longest time for an order: the ACME server checks every host, and signs.
+/// Timeout for an order: the ACME server validates every host and then signs.
 const ORDER_MAX: Duration = Duration::from_secs(300);
 
-/// The longest time in which nodes learn their answers. The ACME server may ask a slower node too
-/// early; the order then fails and is repeated.
+/// Maximum wait for nodes to receive the challenge responses. The ACME server may query a slower
+/// node too early; the order then fails and is retried.
 const LEARN_MAX: Duration = Duration::from_secs(10);
 
 /// The time between two checks while the cluster changes constantly.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The longest time between two checks while the cluster does not change.
-const LOOK_MAX: Duration = Duration::from_secs(3600);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(3600);
 
 /// Seconds between two requests for a certificate's renewal information, as Let's Encrypt asks.
 const RENEWAL_CHECK_SECONDS: i64 = 6 * 3600;
 
-/// The type of the problem with which an ACME server refuses an account that it does not know.
+/// The problem type that an ACME server returns for an unknown account.
 const UNKNOWN_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 
 /// An ACME server, and the data for the cluster's account there.
@@ -64,7 +64,7 @@ pub(crate) struct Acme {
 #[derive(Clone)]
 struct Http {
     client: ExternalClient,
-    /// The latest `Retry-After` of a refusal; the ACME library does not return it.
+    /// The latest `Retry-After` from an error response; the ACME library does not return it.
     retry_after: Arc<Mutex<Option<Timestamp>>>,
 }
 
@@ -77,9 +77,9 @@ impl HttpClient for Http {
         Box::pin(async move {
             let other = |why: String| instant_acme::Error::Other(why.into());
             let address = request.uri().authority().map(ToString::to_string).unwrap_or_default();
-            let answering = client.send(request, ANSWER_MAX);
-            let late = |_| other(format!("{address} did not answer within {ANSWER_MAX:?}"));
-            let response = timeout(ANSWER_MAX, answering).await.map_err(late)?;
+            let answering = client.send(request, RESPONSE_TIMEOUT);
+            let late = |_| other(format!("{address} did not respond within {RESPONSE_TIMEOUT:?}"));
+            let response = timeout(RESPONSE_TIMEOUT, answering).await.map_err(late)?;
             let response = response.map_err(|e| other(format!("{address}: {e}")))?;
             let wait = response.headers().get(header::RETRY_AFTER).and_then(|v| v.to_str().ok());
             if let Some(wait) = wait.filter(|_| !response.status().is_success()) {
@@ -96,15 +96,15 @@ impl Acme {
     pub(crate) fn new(config: &AcmeConfig) -> Result<Option<Self>, Error> {
         let wrong = |what: &str| Error::Config(format!("acme.{what}"));
         let Some(directory) = config.directory.clone() else { return Ok(None) };
-        let url: Uri = directory.parse().map_err(|_| wrong("directory: this is not a URL"))?;
+        let url: Uri = directory.parse().map_err(|_| wrong("directory: invalid URL"))?;
         let host = url.host().unwrap_or_default();
         match url.scheme_str() {
             Some("https") if !host.is_empty() => {}
             Some("http") if is_this_machine(host) => {}
-            _ => return Err(wrong("directory: give https://host/path")),
+            _ => return Err(wrong("directory: must have the form https://host/path")),
         }
         if !config.agree_to_terms {
-            let text = "agreeToTerms: say true once you have read the terms of the ACME server";
+            let text = "agreeToTerms: set to true after reading the ACME server's terms of service";
             return Err(wrong(text));
         }
         let external = config.external_account.as_ref().map(|account| {
@@ -113,7 +113,7 @@ impl Acme {
                 &account.key_file,
             )?;
             let key = URL_SAFE_NO_PAD.decode(text.trim().trim_end_matches('='));
-            let key = key.map_err(|_| wrong("externalAccount.keyFile: this is not base64url"))?;
+            let key = key.map_err(|_| wrong("externalAccount.keyFile: invalid base64url"))?;
             Ok::<_, Error>((account.id.clone(), key))
         });
         let tls = match url.scheme_str() {
@@ -157,9 +157,9 @@ impl Acme {
                 }
                 continue;
             }
-            let pause = wake.map_or(LOOK_MAX, |at| {
+            let pause = wake.map_or(CHECK_INTERVAL_MAX, |at| {
                 let milliseconds = u64::try_from(at.0 - now.0).unwrap_or_default();
-                Duration::from_millis(milliseconds).min(LOOK_MAX)
+                Duration::from_millis(milliseconds).min(CHECK_INTERVAL_MAX)
             });
             let changed = async {
                 tokio::select! {
@@ -196,8 +196,9 @@ impl Acme {
                 }
                 Err(error) => {
                     tracing::warn!(event = "no renewal information", secret = %order.secret, %error);
-                    // Orders wait meanwhile, so a silent server is not asked for each certificate.
-                    if error.is::<pki::AskError>() {
+                    // Orders are blocked in the meantime, so an unreachable server is not queried
+                    // for each certificate.
+                    if error.is::<pki::HttpRequestError>() {
                         return;
                     }
                 }
@@ -208,14 +209,14 @@ impl Acme {
     /// Orders one certificate, and stores the result.
     async fn fill(&self, store: &Store, agents: &Dispatch, order: &CertificateOrder) {
         let secret = &order.secret;
-        // An attempt may only begin after it was stored.
+        // An attempt can only start after it has been stored.
         if !write(store, acme::begin(&store.view(), order, clock::now())).await {
             tokio::time::sleep(LOOK_EVERY).await;
             return;
         }
         tracing::info!(event = "certificate ordered", %secret);
         let ordering = timeout(ORDER_MAX, self.order(store, agents, order)).await;
-        let outcome = ordering.unwrap_or_else(|_| Err("the order took too long".to_owned()));
+        let outcome = ordering.unwrap_or_else(|_| Err("the order timed out".to_owned()));
         let retry_after =
             self.http.retry_after.lock().unwrap_or_else(PoisonError::into_inner).take();
         let commands = match &outcome {
@@ -237,8 +238,8 @@ impl Acme {
     ) -> Result<(String, String), String> {
         if let Some(host) = order.hosts.iter().find(|host| host.contains('*')) {
             return Err(format!(
-                "{host}: a certificate for a wildcard needs access to the DNS zone; name its hosts \
-                 one by one, or bring the Secret"
+                "{host}: a wildcard certificate requires access to the DNS zone; list the hosts individually, or \
+                 provide the Secret yourself"
             ));
         }
         let hosts: Vec<Identifier> = order.hosts.iter().cloned().map(Identifier::Dns).collect();
@@ -260,12 +261,13 @@ impl Acme {
                 continue;
             }
             let challenge = authorization.challenge(ChallengeType::Http01);
-            let challenge = challenge.ok_or("the ACME server does not ask by HTTP-01")?;
+            let challenge =
+                challenge.ok_or("the ACME server does not offer an HTTP-01 challenge")?;
             let text = challenge.key_authorization().as_str().to_owned();
             answers.insert(challenge.token.clone(), text);
         }
         if !write(store, acme::answer(&store.view(), &answers)).await {
-            return Err("the answers for the ACME server could not be stored".to_owned());
+            return Err("cannot store the ACME challenge responses".to_owned());
         }
         learned(agents, store.view().revision()).await;
         if let Err(error) = set_ready(&mut order).await {
@@ -274,7 +276,7 @@ impl Acme {
         let polling = RetryPolicy::default().timeout(ORDER_MAX);
         match order.poll_ready(&polling).await {
             Ok(OrderStatus::Ready | OrderStatus::Valid) => {}
-            Ok(_) => return Err(refusal(&mut order, "it refused the order").await),
+            Ok(_) => return Err(refusal(&mut order, "the order was rejected").await),
             Err(error) => return Err(refusal(&mut order, &words(error)).await),
         }
         let key = order.finalize().await.map_err(words)?;
@@ -323,7 +325,7 @@ impl Acme {
         let (account, credentials) = creating.await.map_err(words)?;
         let text = serde_json::to_string(&credentials).map_err(|e| e.to_string())?;
         if !write(store, acme::keep_account(&store.view(), &text, &contact.concat())).await {
-            return Err("the account at the ACME server could not be stored".to_owned());
+            return Err("cannot store the ACME account".to_owned());
         }
         Ok(account)
     }
@@ -382,17 +384,17 @@ async fn refusal(order: &mut Order, other: &str) -> String {
         let problem = state.challenges.iter().find_map(|challenge| challenge.error.as_ref());
         if let Some(problem) = problem {
             return format!(
-                "{host}: {}. Port 80 of {host} must lead to a node of this cluster",
+                "{host}: {}. Port 80 of {host} must be routed to a node of this cluster",
                 detail(problem).trim_end_matches('.')
             );
         }
     }
-    format!("the ACME server did not sign: {other}")
+    format!("the ACME server did not issue the certificate: {other}")
 }
 
 fn detail(problem: &Problem) -> String {
     let text = problem.detail.clone().or_else(|| problem.r#type.clone());
-    text.unwrap_or_else(|| "no reason".to_owned())
+    text.unwrap_or_else(|| "no reason given".to_owned())
 }
 
 fn words(error: instant_acme::Error) -> String {

@@ -1,4 +1,4 @@
-//! The times that an ACME server asks for: `Retry-After`, and renewal information (RFC 9773).
+//! The times that an ACME server requests: `Retry-After`, and renewal information (RFC 9773).
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use axum::body::Bytes;
 use hyper::{Request, header};
 use k8s_openapi::jiff;
 use model::Timestamp;
-use pki::{AskLimits, ExternalClient};
+use pki::{ExternalClient, RequestLimits};
 use serde_json::Value;
 
 /// The limits of one request; the documents have a few hundred bytes.
-const LIMITS: AskLimits = AskLimits {
+const LIMITS: RequestLimits = RequestLimits {
     connect: Duration::from_secs(10),
     answer: Duration::from_secs(30),
     bytes: 64 << 10,
@@ -48,7 +48,7 @@ pub(crate) async fn renewal_time(
         anyhow::Ok(text.parse::<jiff::Timestamp>().map_err(anyhow::Error::msg)?.as_millisecond())
     };
     let (start, end) = (time("start")?, time("end")?);
-    ensure!(start < end, "suggestedWindow does not end after its start");
+    ensure!(start < end, "suggestedWindow must end after it starts");
     Ok(Timestamp(start.midpoint(end)))
 }
 
@@ -57,7 +57,7 @@ async fn get(client: &ExternalClient, url: &str) -> anyhow::Result<Value> {
         .header(header::USER_AGENT, concat!("mainstay/", env!("CARGO_PKG_VERSION")))
         .body(Bytes::new())?;
     let answer = client.ask(request, LIMITS).await?;
-    ensure!(answer.status.is_success(), "{url} answered {}", answer.status);
+    ensure!(answer.status.is_success(), "{url} returned {}", answer.status);
     Ok(serde_json::from_slice(&answer.body()?)?)
 }
 

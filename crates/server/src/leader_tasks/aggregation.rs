@@ -34,14 +34,14 @@ use crate::{Store, clock, extension_client::ExtensionClient};
 /// write.
 const TICK: Duration = Duration::from_millis(250);
 
-/// The time between two checks of a server that answers, as in Kubernetes, and of one that fails.
+/// The check interval for a healthy server, as in Kubernetes, and for a failing one.
 const CHECK_PERIOD: Duration = Duration::from_secs(30);
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 /// Requests that must all fail before a server is unavailable. They go to its pods in turn.
 const ATTEMPTS: usize = 3;
 
-/// Most deleted namespaces that are remembered for a server that does not answer.
+/// Maximum number of deleted namespaces tracked for an unreachable server.
 const DELETED_NAMESPACES_MAX: usize = 1000;
 
 /// Does all of this until `stop`.
@@ -57,7 +57,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Runs a [`Monitor`] for each APIService with a Service, until the log ends.
+/// Runs a [`Monitor`] for each APIService with a Service, until the Raft log stops.
 async fn monitor_all(client: ExtensionClient, catalog: watch::Sender<Arc<Catalog>>) {
     let mut views = client.store.views();
     let (mut names, mut monitors) = (BTreeSet::new(), FuturesUnordered::new());
@@ -89,7 +89,7 @@ struct Monitor<'a> {
     catalog: &'a watch::Sender<Arc<Catalog>>,
 }
 
-/// What a check depends on; a change makes the next one due at once.
+/// The inputs of a check; a change triggers the next check immediately.
 #[derive(PartialEq)]
 struct Subject {
     server: ExtensionServer,
@@ -142,7 +142,7 @@ impl Monitor<'_> {
                 Err(failure) => failure.message,
                 Ok(body) => match serde_json::from_slice(&body) {
                     Ok(resources) => return Ok(Arc::new(resources)),
-                    Err(_) => "the answer is not an APIResourceList".to_owned(),
+                    Err(_) => "the response is not an APIResourceList".to_owned(),
                 },
             };
         }
@@ -184,7 +184,7 @@ impl Monitor<'_> {
     }
 }
 
-/// The namespaces that were deleted while this server led.
+/// The namespaces that were deleted while this server was the leader.
 #[derive(Default)]
 struct DeletedNamespaces {
     existing: BTreeSet<SmolStr>,
@@ -211,8 +211,8 @@ impl DeletedNamespaces {
     }
 }
 
-/// Maintains `kube-system/extension-apiserver-authentication` and its Role whenever this server
-/// leads, until the log ends.
+/// Maintains `kube-system/extension-apiserver-authentication` and its Role while this server is the
+/// leader, until the Raft log stops.
 async fn publish_trust(client: ExtensionClient) {
     let ExtensionClient { store, mut keys } = client;
     let (mut views, mut roles) = (store.views(), store.roles());

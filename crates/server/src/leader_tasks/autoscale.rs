@@ -18,7 +18,7 @@ use futures_util::{StreamExt, stream};
 use hyper::{Method, Request, Uri, header};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use model::{GroupKind, Quantity};
-use pki::AskLimits;
+use pki::RequestLimits;
 use serde::Deserialize;
 use serde_json::Value;
 use state::{Outcome, View};
@@ -26,11 +26,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Error, Store, backend::Backend, clock};
 
-/// The limits for one answer of Prometheus: the metrics of a thousand pods have some 100 KiB.
-const LIMITS: AskLimits =
-    AskLimits { connect: Duration::from_secs(2), answer: Duration::from_secs(5), bytes: 4 << 20 };
+/// The limits for one Prometheus response: the metrics of a thousand pods take about 100 KiB.
+const LIMITS: RequestLimits = RequestLimits {
+    connect: Duration::from_secs(2),
+    answer: Duration::from_secs(5),
+    bytes: 4 << 20,
+};
 
-/// Most queries at the same time.
+/// Maximum number of concurrent queries.
 const TOGETHER: usize = 8;
 
 /// The Prometheus with the metrics that the cluster does not measure itself.
@@ -46,18 +49,18 @@ impl Prometheus {
     /// Reads the URL of a Prometheus, without connecting to it.
     pub(crate) fn new(url: &str) -> Result<Self, Error> {
         let wrong = |why: &str| Error::Config(format!("autoscaling.prometheus: {url:?}: {why}"));
-        let uri: Uri = url.parse().map_err(|_| wrong("this is not a URL"))?;
+        let uri: Uri = url.parse().map_err(|_| wrong("invalid URL"))?;
         let host = uri.host().filter(|host| !host.is_empty());
         match (uri.scheme_str(), host) {
             (Some("http"), Some(host)) => Ok(Self {
                 address: format!("{host}:{}", uri.port_u16().unwrap_or(80)),
                 path: uri.path().trim_end_matches('/').to_owned(),
             }),
-            _ => Err(wrong("give http://host:port")),
+            _ => Err(wrong("must have the form http://host:port")),
         }
     }
 
-    /// The answer to one query, or the reason why there is none.
+    /// The result of one query, or why it failed.
     async fn ask(&self, query: &str) -> Result<Vec<Series>, String> {
         let text = autoscaler::escaped(query);
         let request = Request::get(format!("{}/api/v1/query?query={text}", self.path))
@@ -72,9 +75,9 @@ impl Prometheus {
     }
 }
 
-/// The answer of Prometheus' HTTP API.
+/// A response from Prometheus' HTTP API.
 #[derive(Deserialize)]
-struct QueryAnswer {
+struct QueryResponse {
     #[serde(default)]
     error: String,
     data: Option<Data>,
@@ -95,11 +98,11 @@ struct Line {
 }
 
 fn read(body: &[u8]) -> Result<Vec<Series>, String> {
-    let parsed: QueryAnswer =
-        serde_json::from_slice(body).map_err(|e| format!("its answer cannot be read: {e}"))?;
+    let parsed: QueryResponse =
+        serde_json::from_slice(body).map_err(|e| format!("cannot parse the response: {e}"))?;
     let data = parsed.data.filter(|_| parsed.error.is_empty()).ok_or(parsed.error)?;
     let series = |mut line: Line| {
-        // `NaN` and `+Inf` are no basis for a number of pods.
+        // `NaN` and `+Inf` cannot be used to compute a replica count.
         let value = line.value.1.parse::<f64>().ok().filter(|value| value.is_finite())?;
         let milli = Quantity::parse(&format!("{:.3}", value.max(0.0))).ok()?.as_milli();
         Some(Series { pod: line.metric.remove("pod").unwrap_or_default(), milli })
@@ -107,12 +110,16 @@ fn read(body: &[u8]) -> Result<Vec<Series>, String> {
     Ok(data.result.into_iter().filter_map(series).collect())
 }
 
-/// Asks the adapter that serves a path of the API.
-async fn ask_adapter(view: &View, backend: &Backend, query: &str) -> Result<Vec<Series>, Failure> {
+/// Queries the adapter that serves an API path.
+async fn query_adapter(
+    view: &View,
+    backend: &Backend,
+    query: &str,
+) -> Result<Vec<Series>, Failure> {
     let path = query.split('?').next().unwrap_or_default();
     let server = apiserver::extension_for(view, path).ok_or_else(Failure::no_resource)??;
     let body = backend.extensions.fetch(&server, Method::GET, query).await?;
-    let wrong = || Failure::unavailable("its answer is not a list of metric values");
+    let wrong = || Failure::unavailable("the response is not a list of metric values");
     read_adapter(&body).ok_or_else(wrong)
 }
 
@@ -129,7 +136,7 @@ fn read_adapter(body: &[u8]) -> Option<Vec<Series>> {
 }
 
 /// Checks the autoscalers every [`autoscaler::PERIOD_SECONDS`], until `stop`; a new or changed
-/// autoscaler is checked at once.
+/// autoscaler is checked immediately.
 pub(crate) async fn run(
     store: Store,
     backend: Arc<Backend>,
@@ -184,11 +191,11 @@ async fn gather(view: &View, backend: &Backend, prometheus: Option<&Prometheus>)
     let one = |query: String| async move {
         let answer = match prometheus {
             _ if autoscaler::is_for_adapter(&query) => {
-                let answer = ask_adapter(view, backend, &query).await;
-                answer.map_err(|failure| format!("the adapter at {query}: {}", failure.message))
+                let answer = query_adapter(view, backend, &query).await;
+                answer.map_err(|failure| format!("metrics adapter at {query}: {}", failure.message))
             }
             Some(prometheus) => prometheus.ask(&query).await,
-            None => Err("no Prometheus is named in the servers' autoscaling.prometheus".to_owned()),
+            None => Err("autoscaling.prometheus is not set in the server configuration".to_owned()),
         };
         (query, answer)
     };

@@ -24,14 +24,14 @@ use crate::{Store, certificates::keys::Keys, clock, webhooks::Caller};
 /// new server.
 const SERVERS_EVERY: Duration = Duration::from_secs(10);
 
-/// The time between two readings of the clocks by a server that does not lead. When it leads later,
-/// it must know the steps of its clock: deadlines that began before a step would end early.
+/// How often a follower reads the clocks. If it becomes the leader, it must know about its clock
+/// jumps: deadlines that started before a jump would expire early.
 const CLOCKS_EVERY: Duration = Duration::from_secs(10);
 
-/// The time until a leader that could not begin, or whose log took no commands, tries again.
+/// Retry delay for a leader that could not start, or whose Raft log accepted no commands.
 const LEAD_AGAIN: Duration = Duration::from_secs(1);
 
-/// The reports of agents that are not in the log; the sessions and the driver write them.
+/// Agent reports that are not in the Raft log; the sessions and the driver write them.
 pub(crate) type SharedAgents = Arc<watch::Sender<Agents>>;
 
 /// The counts of the driver, for metrics.
@@ -41,7 +41,7 @@ pub(crate) struct DriverStats {
     pub rounds: AtomicU64,
     /// The duration of the last round in microseconds, for planning and proposing.
     pub round_micros: AtomicU64,
-    /// The number of commands that State refused.
+    /// The number of commands that State rejected.
     pub refusals: AtomicU64,
     /// The number of objects whose next step is too large for a log entry.
     pub oversized: AtomicU64,
@@ -85,8 +85,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Runs the controllers until this server no longer leads, or cannot, or the cluster's keys change:
-/// then the controllers have to plan everything again, with other certificates for pods.
+/// Runs the controllers until this server loses leadership or cannot lead, or until the cluster
+/// keys change: the controllers must then replan everything, with new pod certificates.
 async fn lead(
     handles: Handles<'_>,
     config: &Arc<DriverConfig>,
@@ -142,7 +142,7 @@ async fn lead(
             Ok(outcomes) => {
                 for refused in driver.ended(&planned, &outcomes, clock::now()) {
                     stats.refusals.fetch_add(1, Ordering::Relaxed);
-                    let leader::PlanRefusal { proposal, command, refusal } = refused;
+                    let leader::PlanRejection { proposal, command, refusal } = refused;
                     let (controller, key) = (proposal.controller, &proposal.key);
                     tracing::debug!(event = "refused", controller, %key, %refusal, ?command);
                 }
@@ -156,8 +156,8 @@ async fn lead(
     }
 }
 
-/// The servers as this leader sees them. For its own address, it does not use the log, which only
-/// has the address from when the server became a member. `leading` is how long it leads.
+/// The servers as this leader sees them. Its own address is not taken from the Raft log, which only
+/// has the address from when it became a member. `leading` is how long it has been the leader.
 fn servers(store: &Store, own: SocketAddr, view: &View, leading: Duration) -> ServerFacts {
     let id = store.id();
     let address = |m: Member| if m.id == id { Some(own) } else { m.address.parse().ok() };
@@ -165,7 +165,7 @@ fn servers(store: &Store, own: SocketAddr, view: &View, leading: Duration) -> Se
     let silence = store.node().silence().unwrap_or_default();
     ServerFacts {
         addresses: answering(all, id, &store.node().answered(), leading),
-        last_heard: server_node::heard(view, id, &silence, clock::now()),
+        last_contacts: server_node::heard(view, id, &silence, clock::now()),
         obey_rosters: store.node().format() >= state::ROSTERS_SINCE,
     }
 }

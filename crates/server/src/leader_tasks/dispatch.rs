@@ -1,8 +1,8 @@
-//! The sessions of agents, which receive the desired state and report the observed state.
+//! Agent sessions, over which agents receive the desired state and report the observed state.
 //!
-//! Only the leader has sessions; a follower sends agents on to the leader. So the server that
-//! receives an agent's reports can propose them, and one server knows when it last heard each
-//! agent.
+//! Only the leader has sessions; a follower redirects agents to the leader. So the server that
+//! receives an agent's reports can propose them, and a single server knows when each agent was last
+//! seen.
 
 use std::{
     collections::BTreeMap,
@@ -37,15 +37,15 @@ use tokio_util::sync::CancellationToken;
 use super::controller_manager::SharedAgents;
 use crate::{Store, certificates::keys::Keys, clock};
 
-/// Seconds of silence after which the server closes a session. Agents send a heartbeat every few
-/// seconds.
-const SILENCE_SECONDS_MAX: u64 = 40;
+/// Seconds without a message after which the server closes a session. Agents send a heartbeat every
+/// few seconds.
+const IDLE_TIMEOUT_SECONDS: u64 = 40;
 
-/// Most messages of one agent that wait to be proposed; the server reads no further messages until
-/// there is room.
+/// Maximum number of one agent's messages waiting to be proposed; the server stops reading until
+/// there is space.
 const BACKLOG_MAX: usize = 64;
 
-/// The reason why a peer gets no session whose certificate is missing, or counts no longer.
+/// Why a peer with a missing or revoked certificate gets no session.
 const NO_CERTIFICATE: &str = "no certificate: run `mainstay agent join`";
 
 /// The numbers of survivors that were kept and removed since this server started.
@@ -62,7 +62,7 @@ pub(crate) struct SurvivorCounts {
 pub(crate) struct Dispatch {
     store: Store,
     agents: SharedAgents,
-    /// Seconds for which an earlier cluster's nodes are awaited.
+    /// Seconds to wait for the nodes of a previous cluster.
     return_seconds: i64,
     opener: Opener,
     /// The current session of each node; a new session ends the earlier one.
@@ -102,22 +102,22 @@ pub(crate) enum Error {
     /// The agent's report could not be proposed.
     #[error("report")]
     Propose(#[from] ProposeError),
-    /// State did not take the node.
-    #[error("its hello was refused")]
+    /// State rejected the node.
+    #[error("the agent's hello was rejected")]
     Hello(#[source] Refusal),
-    /// The agent was silent for too long.
-    #[error("silent for {SILENCE_SECONDS_MAX} s")]
+    /// The agent sent nothing for too long.
+    #[error("no message received for {IDLE_TIMEOUT_SECONDS} s")]
     Silent,
 }
 
 impl Dispatch {
-    /// The reports of agents that are not in the log.
+    /// Agent reports that are not in the Raft log.
     pub(crate) fn reports(&self) -> watch::Receiver<Agents> {
         self.agents.subscribe()
     }
 
-    /// A dispatcher that writes to `agents` what the log does not hold. The nodes of an earlier
-    /// cluster are awaited for `return_seconds`.
+    /// A dispatcher that writes reports that are not in the Raft log to `agents`. It waits
+    /// `return_seconds` for the nodes of a previous cluster.
     pub(crate) fn new(
         store: Store,
         agents: SharedAgents,
@@ -178,7 +178,7 @@ impl Dispatch {
     async fn report_name_conflict(&self, hello: &Hello) -> Result<(), Error> {
         let warning = {
             let mut all = self.namesakes.lock().unwrap_or_else(PoisonError::into_inner);
-            all.hear(hello, clock::now())
+            all.record_message(hello, clock::now())
         };
         let view = self.store.view();
         let name = warning.map(|why| ("NodeNameConflict", why));
@@ -208,9 +208,9 @@ impl Dispatch {
             write_frame(&mut writer, &ToAgent::Goodbye(self.leader())).await?;
             return Ok(());
         }
-        let hello = within_silence(read_frame::<ToServer>(&mut reader)).await?;
+        let hello = with_idle_timeout(read_frame::<ToServer>(&mut reader)).await?;
         let Some(ToServer::Hello(hello)) = hello else {
-            return Err(Error::Protocol("the first message was no hello".into()));
+            return Err(Error::Protocol("the first message was not a hello".into()));
         };
         let peer = check_identity(&hello, peer)?;
         let node = hello.node.clone();
@@ -222,7 +222,7 @@ impl Dispatch {
         self.converse(session, registration.number, reader, writer).await
     }
 
-    /// Brings the node of a new session into State.
+    /// Registers the node of a new session in State.
     async fn greet(&self, hello: Hello, peer: &Identity) -> Result<Session, Error> {
         self.report_name_conflict(&hello).await?;
         let view = self.store.view();
@@ -278,15 +278,16 @@ impl Dispatch {
     {
         let node = &session.node().clone();
         let (answers, to_send) = mpsc::channel(BACKLOG_MAX);
-        let mut is_asked = session.is_asked();
+        let mut needs_survivor_report = session.needs_survivor_report();
         let teller = self.tell(session, writer, to_send);
         let listener = async {
-            while let Some(message) = within_silence(read_frame::<ToServer>(&mut reader)).await? {
+            while let Some(message) = with_idle_timeout(read_frame::<ToServer>(&mut reader)).await?
+            {
                 let has_survivors = matches!(message, ToServer::Survivors(_));
-                if has_survivors && !std::mem::take(&mut is_asked) {
-                    return Err(Error::Protocol("survivors that nobody asked for".into()));
+                if has_survivors && !std::mem::take(&mut needs_survivor_report) {
+                    return Err(Error::Protocol("unsolicited survivors report".into()));
                 }
-                self.hear(node, message, &answers).await?;
+                self.record_message(node, message, &answers).await?;
             }
             Ok(())
         };
@@ -303,7 +304,7 @@ impl Dispatch {
         }
     }
 
-    /// Does the work for a session, and sends the answers to the agent's heartbeats.
+    /// Does the work for a session, and replies to the agent's heartbeats.
     async fn tell<S>(
         &self,
         mut session: Session,
@@ -330,7 +331,7 @@ impl Dispatch {
                     self.forget_survivors(session.node(), kept, &lost);
                     continue;
                 }
-                // Answers must not wait until State stops changing, so they are sent in between.
+                // Replies must not wait until State stops changing, so they are sent in between.
                 Some(SessionWork::Assign(updates)) => {
                     for update in updates {
                         let update = self.opener.open_for_agent(update);
@@ -350,7 +351,7 @@ impl Dispatch {
                 answer = answers.recv() => match answer {
                     Some(answer) => {
                         write_frame(&mut writer, &answer).await?;
-                        // The agent must know the other servers when this one is gone.
+                        // The agent must know the other servers in case this one goes down.
                         let earlier = std::mem::replace(&mut members, self.store.members());
                         if members != earlier {
                             write_frame(&mut writer, &self.welcome(&mut keys)).await?;
@@ -385,14 +386,14 @@ impl Dispatch {
         lost.iter().for_each(|why| tracing::info!(event = "survivor", %node, why));
     }
 
-    /// Whether a majority of the servers has recently accepted this one as the leader.
+    /// Whether a quorum has recently confirmed this server as the leader.
     fn may_give_leases(&self) -> bool {
         let voters = self.store.members().into_iter().filter(|member| member.voter);
         let voters: Vec<u64> = voters.map(|member| member.id).collect();
         leader::may_give_leases(&voters, self.store.id(), &self.store.node().answered())
     }
 
-    async fn hear(
+    async fn record_message(
         &self,
         node: &NodeName,
         message: ToServer,
@@ -406,11 +407,11 @@ impl Dispatch {
             self.store.propose(replaced).await?;
         }
         let uptime = clock::both().uptime;
-        self.agents.send_if_modified(|agents| agents.hear(node, &message, uptime));
+        self.agents.send_if_modified(|agents| agents.record_message(node, &message, uptime));
         let reply = leader::reply(&self.store.view(), &self.agents.borrow(), node, message);
         match reply {
             Reply::Nothing => {}
-            // Without answers, the agent soon looks for another leader.
+            // Without replies, the agent soon looks for another leader.
             Reply::Send(_) if !self.may_give_leases() => {}
             Reply::Send(answer) => {
                 let sent = answers.send(answer).await;
@@ -425,7 +426,7 @@ impl Dispatch {
     }
 }
 
-/// Waits until this server no longer leads.
+/// Waits until this server loses leadership.
 async fn until_follower(roles: &mut watch::Receiver<Role>) {
     while roles.borrow_and_update().is_leader && roles.changed().await.is_ok() {}
 }
@@ -436,14 +437,17 @@ fn check_identity(hello: &Hello, peer: Option<Identity>) -> Result<Identity, Err
         Some(peer) if peer.user == wanted && peer.groups.iter().any(|g| g == "system:nodes") => {
             Ok(peer)
         }
-        Some(peer) => {
-            Err(Error::Protocol(format!("{} may not speak for node {}", peer.user, hello.node)))
-        }
+        Some(peer) => Err(Error::Protocol(format!(
+            "{} is not authorized to act as node {}",
+            peer.user, hello.node
+        ))),
         None => Err(Error::Protocol(NO_CERTIFICATE.into())),
     }
 }
 
-async fn within_silence<T>(message: impl Future<Output = std::io::Result<T>>) -> Result<T, Error> {
-    let limit = Duration::from_secs(SILENCE_SECONDS_MAX);
+async fn with_idle_timeout<T>(
+    message: impl Future<Output = std::io::Result<T>>,
+) -> Result<T, Error> {
+    let limit = Duration::from_secs(IDLE_TIMEOUT_SECONDS);
     Ok(tokio::time::timeout(limit, message).await.map_err(|_| Error::Silent)??)
 }

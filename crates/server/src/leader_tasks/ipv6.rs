@@ -1,5 +1,5 @@
-//! Gives a running cluster the ranges of IPv6 addresses that this server's configuration has. The
-//! other ranges never change.
+//! Adds the IPv6 ranges from this server's configuration to a running cluster. The other ranges
+//! never change.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Store;
 
-/// The time between two attempts: the cluster may have no leader yet, or one that is older than
-/// these ranges.
+/// The retry interval: the cluster may have no leader yet, or one whose release predates these
+/// ranges.
 const RETRY: Duration = Duration::from_secs(10);
 
 /// Proposes the ranges until the cluster has some.

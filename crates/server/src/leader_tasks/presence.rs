@@ -1,6 +1,6 @@
-//! Maintains the node of this server (`controllers::cluster::server_node`) and the pods of
-//! mainstay's parts (`controllers::cluster::mirror_pod`). Each server writes its own node; the
-//! leader writes the pods and removes the nodes of former servers.
+//! Maintains this server's node (`controllers::cluster::server_node`) and the pods of mainstay's
+//! components (`controllers::cluster::mirror_pod`). Each server writes its own node; the leader
+//! writes the pods and removes the nodes of former servers.
 
 use std::{
     collections::BTreeSet,
@@ -22,17 +22,17 @@ use crate::{Store, clock};
 /// again or a user has deleted the node.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// The silence after which a server is shown as not ready: the time of some heartbeats.
-const SILENT_AFTER: Duration = Duration::from_secs(5);
+/// How long a server must be unreachable to be shown as not ready: a few heartbeats.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
-/// The path below which other servers read the pages of this server's machine.
+/// The path prefix where other servers reach this host's kubelet endpoints.
 pub(crate) const PAGES_PATH: &str = "/mainstay/v1/node";
 
-/// The pages that a kubelet would serve for this machine, and the logs of this process, at the same
-/// paths as on an agent; empty while the server starts.
+/// The endpoints that a kubelet would serve for this host, and the logs of this process, at the
+/// same paths as on an agent; empty during startup.
 pub(crate) type NodePages = Arc<OnceLock<Router>>;
 
-/// Answers with one of the pages.
+/// Serves one of these endpoints.
 pub(crate) async fn page(pages: &NodePages, request: Request) -> Result<Response, Failure> {
     let router = pages.get().cloned();
     let router = router.ok_or_else(|| Failure::unavailable("the server is starting"))?;
@@ -77,7 +77,8 @@ fn due(store: &Store, machine: &ServerMachine, is_warned: &mut bool) -> Vec<Comm
     };
     if let Some(silence) = store.node().silence() {
         commands.extend(server_node::hide_former(&view, &members));
-        let others = silence.into_iter().filter(|(_, ago)| *ago < SILENT_AFTER).map(|(id, _)| id);
+        let others =
+            silence.into_iter().filter(|(_, ago)| *ago < UNREACHABLE_AFTER).map(|(id, _)| id);
         let answering: BTreeSet<u64> = others.chain([id]).collect();
         commands.extend(mirror_pod::mirror(&view, &answering, clock::now()));
     }

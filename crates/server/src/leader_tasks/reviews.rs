@@ -1,14 +1,14 @@
-//! Asks webhooks about the objects that controllers create for workloads.
+//! Calls admission webhooks for the objects that controllers create for workloads.
 //!
-//! The driver never waits for a webhook: a plan with objects for webhooks is set aside, and
-//! continues after their answers. Until then, further plans of its controller for the same object
-//! are dropped, and made again later.
+//! The driver never waits for a webhook: a plan with objects that match webhooks is set aside, and
+//! resumes when they respond. Until then, further plans from its controller for the same object are
+//! dropped and recomputed later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use admission::{
     Write, Writer,
-    webhooks::{Veto, concerns, is_heard},
+    webhooks::{Veto, concerns, has_matching_hooks},
 };
 use apiserver::webhooks::{mutate, validate};
 use controllers::Proposal;
@@ -20,7 +20,7 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use crate::{clock, webhooks::Caller};
 
-/// Most plans that wait for webhooks at once; further plans are dropped and made again later.
+/// Maximum number of plans waiting for webhooks; further plans are dropped and recomputed later.
 const OPEN_MAX: usize = 256;
 
 /// The key of a plan: its controller and its object.
@@ -41,7 +41,7 @@ impl Reviews {
         Self { caller, open: BTreeSet::new(), answered: Vec::new(), sender, answers }
     }
 
-    /// Removes the plans with objects for webhooks from a round, and adds the plans whose answers
+    /// Removes the plans that need webhook calls from a round, and adds the plans whose responses
     /// have arrived.
     pub(crate) fn pass(
         &mut self,
@@ -64,7 +64,7 @@ impl Reviews {
                     (self.caller.clone(), view.clone(), self.sender.clone());
                 supervisor::spawn(async move {
                     let reviewed = review(&caller, &view, proposal).await;
-                    // The receiver is gone if this server no longer leads.
+                    // The receiver is dropped if this server is no longer the leader.
                     sender.send(reviewed).ok();
                 });
             }
@@ -77,7 +77,7 @@ impl Reviews {
         self.open.is_empty()
     }
 
-    /// Waits until webhooks have answered about a plan.
+    /// Waits until the webhooks have responded for a plan.
     pub(crate) async fn answer(&mut self) {
         // The channel never closes, because `self` has a sender.
         if let Some(proposal) = self.answers.recv().await {
@@ -87,7 +87,7 @@ impl Reviews {
     }
 }
 
-/// The new objects in a command about which webhooks are asked.
+/// The new objects in a command that are sent to webhooks.
 fn made(command: &mut Command) -> impl Iterator<Item = &mut Object> {
     let ops = match command {
         Command::Write(ops) => ops.as_mut_slice(),
@@ -96,9 +96,9 @@ fn made(command: &mut Command) -> impl Iterator<Item = &mut Object> {
     ops.iter_mut().filter_map(|op| match op {
         Op::Put { object, expect: Expect::Absent, .. } => {
             let key = object.key();
-            let is_asked =
+            let needs_survivor_report =
                 key.is::<Pod>() || key.is::<PersistentVolumeClaim>() || kinds::is_workload(key);
-            is_asked.then_some(object)
+            needs_survivor_report.then_some(object)
         }
         _ => None,
     })
@@ -112,10 +112,11 @@ fn is_of_interest(view: &View, proposal: &Proposal) -> bool {
     let maker = Maker::of(proposal.controller);
     let mut commands = proposal.commands.clone();
     let mut objects = commands.iter_mut().flat_map(made);
-    objects.any(|object| maker.creation(view, object).is_some_and(|write| is_heard(&write)))
+    objects
+        .any(|object| maker.creation(view, object).is_some_and(|write| has_matching_hooks(&write)))
 }
 
-/// Lets webhooks change or refuse the new objects of a plan. After a refusal, the plan creates
+/// Lets webhooks mutate or reject the new objects of a plan. After a rejection, the plan creates
 /// nothing and only records an event for its object.
 async fn review(caller: &Caller, view: &View, mut proposal: Proposal) -> Proposal {
     let Err(veto) = change(caller, view, &mut proposal).await else { return proposal };

@@ -1,5 +1,4 @@
-//! Compares the States of the servers: a server whose State differs from the others must stop
-//! answering.
+//! Compares State across servers: a server whose State diverges must stop serving.
 
 use std::time::Duration;
 
@@ -36,8 +35,8 @@ pub(crate) async fn run(
 
 type Comparison = Vec<(Member, Option<Divergence>)>;
 
-/// Compares again and again until this server must stop. During an update (`is_mixed`), the servers
-/// of an older release may differ through no fault of this one: that is logged, and stops nobody.
+/// Compares repeatedly until this server must stop. During an upgrade (`is_mixed`), servers on an
+/// older release may differ through no fault of this one: that is logged, and no server stops.
 async fn until_wrong<F: Future<Output = Comparison>>(
     ask: impl Fn() -> F,
     is_mixed: impl Fn() -> bool,
@@ -69,10 +68,9 @@ fn reason_to_stop(compared: &Comparison) -> Option<String> {
         return None;
     }
     Some(format!(
-        "{first}; {} of {} servers compared differ from this one. It stops serving so that nobody \
-         acts on a wrong state. Start it again: it reads its log anew. If it stops again, remove \
-         its folder and let it join again under the same address, by what \
-         `mainstay token create --for server` prints on another server",
+        "{first}; {} of {} compared servers differ from this one. This server is stopping to avoid serving \
+         incorrect state. Restart it to replay its Raft log. If it stops again, remove its data directory and \
+         rejoin it at the same address, using the output of `mainstay token create --for server` on another server",
         differ.len(),
         compared.len() + 1
     ))
@@ -100,7 +98,7 @@ mod tests {
         assert_eq!(reason_to_stop(&vec![peer(2, 7), peer(3, 9)]), None, "the other one is wrong");
         let why = reason_to_stop(&vec![peer(2, 9), peer(3, 9)]).unwrap();
         assert!(why.contains("10.0.0.2:6443 after entry 16"), "{why}");
-        assert!(why.contains("2 of 3 servers"), "{why}");
+        assert!(why.contains("2 of 3 compared servers"), "{why}");
         assert!(reason_to_stop(&vec![peer(2, 9)]).is_some(), "of two that differ, both stop");
     }
 
@@ -118,6 +116,6 @@ mod tests {
         let is_mixed = || rounds.load(Ordering::SeqCst) == 3;
         let why = until_wrong(ask, is_mixed, Duration::ZERO).await;
         assert_eq!(rounds.load(Ordering::SeqCst), 4);
-        assert!(why.contains("stops serving"), "{why}");
+        assert!(why.contains("is stopping to avoid serving"), "{why}");
     }
 }

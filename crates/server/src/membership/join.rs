@@ -1,5 +1,5 @@
-//! Joining and renewal: a machine with a token gets a certificate for its key once; a machine with
-//! a certificate can renew it.
+//! Joining and renewal: a host with a token gets a certificate for its key once; a host with a
+//! certificate can renew it.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -38,14 +38,14 @@ use crate::{
 /// time is left.
 pub const CERTIFICATE_DAYS: i64 = 90;
 
-/// Longest validity of a node's token: 30 days.
+/// Maximum lifetime of a node token: 30 days.
 const TOKEN_SECONDS_MAX: i64 = 30 * 86_400;
 
-/// Longest validity of a server's token. It is short, because the token is made when the machine is
+/// Maximum lifetime of a server token. It is short, because the token is created when the host is
 /// ready.
 const SERVER_TOKEN_SECONDS_MAX: i64 = 3600;
 
-/// Most bytes of a request. A signing request has about 1 KiB.
+/// Maximum request size in bytes. A signing request is about 1 KiB.
 const BODY_BYTES_MAX: usize = 16 << 10;
 
 /// The request of a machine that joins.
@@ -60,8 +60,8 @@ pub struct JoinRequest {
     pub role: JoinRole,
 }
 
-/// The facts about a node's machine. They are in the query and not in the body, because older
-/// servers refuse unknown fields there.
+/// Details of a node's host. They are in the query, because older servers reject unknown fields in
+/// the body.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 struct Joiner {
@@ -71,7 +71,7 @@ struct Joiner {
     replace: bool,
 }
 
-/// The path on which the node of this machine asks to join.
+/// The request path for joining this host as a node.
 pub fn join_path(machine: &str, replace: bool) -> String {
     let plain = machine.chars().filter(char::is_ascii_alphanumeric);
     format!("/mainstay/v1/join?machine={}&replace={replace}", plain.collect::<String>())
@@ -87,10 +87,10 @@ pub enum JoinRole {
     Server(Vec<String>),
 }
 
-/// The answer for a machine that joins.
+/// The response to a join request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct JoinAnswer {
+pub struct JoinResponse {
     /// The certificate of the machine, PEM.
     pub certificate: String,
     /// The certificate of the CA, PEM.
@@ -101,7 +101,7 @@ pub struct JoinAnswer {
     /// The key that signs tokens of service accounts, PEM; only for servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_key: Option<String>,
-    /// The keys that open sealed files, in the format of the key file; only for servers.
+    /// The keys that decrypt sealed files, in key file format; only for servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_key: Option<String>,
     /// Addresses of all servers.
@@ -135,25 +135,27 @@ impl TokenRequest {
             Role::Server => SERVER_TOKEN_SECONDS_MAX,
         };
         if !(1..=longest).contains(&self.ttl_seconds) {
-            return Some(format!("such a token is good for 1 to {longest} s"));
+            return Some(format!(
+                "the TTL for this type of token must be between 1 and {longest} s"
+            ));
         }
         match (self.role, self.joins) {
-            (_, 0) => Some("a token is good for at least 1 join".to_owned()),
-            (Role::Server, 2..) => Some("a server's token is good for 1 join".to_owned()),
+            (_, 0) => Some("a token must allow at least 1 join".to_owned()),
+            (Role::Server, 2..) => Some("a server token allows only 1 join".to_owned()),
             _ => None,
         }
     }
 }
 
-/// A token, and the other facts that a machine needs to join.
+/// A token, and the other details that a host needs to join.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct TokenAnswer {
+pub struct JoinTokenResponse {
     /// The token. Every machine that has it can join.
     pub token: String,
     /// The hash of the CA's key.
     pub ca_hash: String,
-    /// The address of the server that made the token.
+    /// The address of the server that created the token.
     pub server: String,
 }
 
@@ -190,26 +192,26 @@ pub(crate) fn router(joins: Arc<Joins>) -> Router {
         .route(members::MOVE_PATH, post(members::relocate))
         .route(members::REMOVE_PATH, post(members::remove))
         .route("/mainstay/v1/renew", post(renew))
-        .route("/mainstay/v1/tokens", post(make_token))
+        .route("/mainstay/v1/tokens", post(create_join_token))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(joins)
 }
 
-/// A refusal: a Kubernetes Status, and the leader's address when the reason is that another server
-/// leads.
-pub(crate) struct JoinRefusal {
+/// A rejection: a Kubernetes Status, and the leader's address if the reason is that this server is
+/// not the leader.
+pub(crate) struct JoinRejection {
     code: StatusCode,
     reason: &'static str,
     message: String,
     leader: Option<String>,
 }
 
-impl JoinRefusal {
+impl JoinRejection {
     pub(crate) fn new(code: StatusCode, reason: &'static str, message: impl ToString) -> Self {
         Self { code, reason, message: message.to_string(), leader: None }
     }
 
-    /// The refusal of a server that does not lead.
+    /// The rejection from a server that is not the leader.
     pub(crate) fn elsewhere(store: &Store) -> Self {
         ProposeError::NotLeader { leader: store.roles().borrow().leader.clone() }.into()
     }
@@ -219,7 +221,7 @@ impl JoinRefusal {
     }
 }
 
-impl From<ProposeError> for JoinRefusal {
+impl From<ProposeError> for JoinRejection {
     fn from(error: ProposeError) -> Self {
         let message = error.to_string();
         let leader = match error {
@@ -231,7 +233,7 @@ impl From<ProposeError> for JoinRefusal {
     }
 }
 
-impl From<raft::Error> for JoinRefusal {
+impl From<raft::Error> for JoinRejection {
     fn from(error: raft::Error) -> Self {
         match error {
             raft::Error::NotLeader(leader) => ProposeError::NotLeader { leader }.into(),
@@ -240,7 +242,7 @@ impl From<raft::Error> for JoinRefusal {
     }
 }
 
-impl IntoResponse for JoinRefusal {
+impl IntoResponse for JoinRejection {
     fn into_response(self) -> Response {
         let status = json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
@@ -254,7 +256,7 @@ impl IntoResponse for JoinRefusal {
     }
 }
 
-/// The header with the leader's address in an answer of a server that does not lead.
+/// The header with the leader's address in a follower's response.
 pub const LEADER_HEADER: &str = "mainstay-leader";
 
 async fn join(
@@ -262,8 +264,8 @@ async fn join(
     Query(joiner): Query<Joiner>,
     from: Asker,
     Json(request): Json<JoinRequest>,
-) -> Result<(Extension<Deed>, Json<JoinAnswer>), JoinRefusal> {
-    let token = Token::parse(&request.token).map_err(JoinRefusal::forbidden)?;
+) -> Result<(Extension<Deed>, Json<JoinResponse>), JoinRejection> {
+    let token = Token::parse(&request.token).map_err(JoinRejection::forbidden)?;
     let address = from.as_ref().map(|Extension(ConnectInfo(from))| from.ip().to_canonical());
     match joins.admit(&token, &joiner, address, &request).await {
         Ok((who, answer)) => {
@@ -291,10 +293,10 @@ impl Joins {
         joiner: &Joiner,
         from: Option<IpAddr>,
         request: &JoinRequest,
-    ) -> Result<(String, JoinAnswer), JoinRefusal> {
+    ) -> Result<(String, JoinResponse), JoinRejection> {
         self.store.barrier().await.map_err(unavailable)?;
         let view = self.store.view();
-        // The certificate is made first: a malformed request must not use up the token.
+        // The certificate is issued first: a malformed request must not use up the token.
         let (leaf, role) = match &request.role {
             JoinRole::Node(node) => (node_leaf(node)?, Role::Node),
             JoinRole::Server(names) => (server_leaf(names, view.config()), Role::Server),
@@ -303,7 +305,7 @@ impl Joins {
         // The token may be older than the CA that signs now.
         let marks = [&keys.ca, &keys.server_ca].map(|ca| ca.mark(&token.reveal()));
         let [command, older] = marks.map(|mark| redeem(&view, token, &mark, role, now));
-        let command = command.or(older).map_err(JoinRefusal::forbidden)?;
+        let command = command.or(older).map_err(JoinRejection::forbidden)?;
         if let JoinRole::Node(node) = &request.role {
             self.is_no_server(node, from)?;
             if !joiner.replace {
@@ -321,7 +323,7 @@ impl Joins {
         let certificate = ca.sign(&request.csr, &leaf, issue_at).map_err(|e| malformed(&e))?;
         let outcomes = self.store.forward(vec![command]).await?;
         if let Some(Outcome::Refused(_)) = outcomes.first() {
-            return Err(JoinRefusal::forbidden(controllers::cluster::token::TokenError::Used));
+            return Err(JoinRejection::forbidden(controllers::cluster::token::TokenError::Used));
         }
         let who = match &request.role {
             JoinRole::Node(node) => format!("node {node}"),
@@ -330,9 +332,9 @@ impl Joins {
         Ok((who, self.answer(certificate, role == Role::Server)))
     }
 
-    /// Refuses a name by which clients call a server: the node's certificate would be valid for it.
-    /// The machine of a server may have it, for it has the keys of the cluster anyway.
-    fn is_no_server(&self, node: &NodeName, from: Option<IpAddr>) -> Result<(), JoinRefusal> {
+    /// Rejects a name that clients use to reach a server: the node's certificate would be valid for
+    /// it. A server's own host is allowed, since it already has the cluster keys.
+    fn is_no_server(&self, node: &NodeName, from: Option<IpAddr>) -> Result<(), JoinRejection> {
         let members = self.store.members().into_iter();
         let addresses: Vec<String> = members.map(|member| host(&member.address)).collect();
         let is_server = |from: IpAddr| from.is_loopback() || addresses.contains(&from.to_string());
@@ -341,27 +343,28 @@ impl Joins {
         {
             return Ok(());
         }
-        let why =
-            format!("{node} is a name of the servers: give this node another one with --node");
-        Err(JoinRefusal::new(StatusCode::CONFLICT, "AlreadyExists", why))
+        let why = format!(
+            "the name {node} is reserved for the servers; choose a different node name with --node"
+        );
+        Err(JoinRejection::new(StatusCode::CONFLICT, "AlreadyExists", why))
     }
 
-    /// Refuses the name of a node that is alive. Only the leader knows which nodes are alive.
-    fn is_free(&self, node: &NodeName, machine: &str) -> Result<(), JoinRefusal> {
+    /// Rejects the name of a live node. Only the leader knows which nodes are alive.
+    fn is_free(&self, node: &NodeName, machine: &str) -> Result<(), JoinRejection> {
         if !self.store.is_leader() {
-            return Err(JoinRefusal::elsewhere(&self.store));
+            return Err(JoinRejection::elsewhere(&self.store));
         }
         let talks = self.agents.talks(node);
         match name_conflict::taken(&self.store.view(), node, machine, talks) {
-            Some(why) => Err(JoinRefusal::new(StatusCode::CONFLICT, "AlreadyExists", why)),
+            Some(why) => Err(JoinRejection::new(StatusCode::CONFLICT, "AlreadyExists", why)),
             None => Ok(()),
         }
     }
 
-    /// The answer for a certified machine; a server also gets the keys of the cluster.
-    fn answer(&self, certificate: String, is_server: bool) -> JoinAnswer {
+    /// The response for a host that was issued a certificate; a server also gets the cluster keys.
+    fn answer(&self, certificate: String, is_server: bool) -> JoinResponse {
         let keys = self.keys.borrow().clone();
-        JoinAnswer {
+        JoinResponse {
             certificate,
             ca_certificate: keys.roots_for_joiners(),
             ca_key: is_server.then(|| keys.ca.key().to_owned()),
@@ -374,15 +377,15 @@ impl Joins {
     }
 }
 
-async fn make_token(
+async fn create_join_token(
     State(joins): State<Arc<Joins>>,
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<TokenRequest>,
-) -> Result<(Extension<Deed>, Json<TokenAnswer>), JoinRefusal> {
+) -> Result<(Extension<Deed>, Json<JoinTokenResponse>), JoinRejection> {
     let peer = members::administrator(peer)?;
     if let Some(problem) = request.problem() {
-        return Err(JoinRefusal::new(StatusCode::BAD_REQUEST, "BadRequest", problem));
+        return Err(JoinRejection::new(StatusCode::BAD_REQUEST, "BadRequest", problem));
     }
     let token = Token::from_random(rand::random());
     let expires = clock::now().plus_seconds(request.ttl_seconds);
@@ -399,8 +402,9 @@ async fn make_token(
         Role::Node => format!("{} nodes", request.joins),
         Role::Server => "a server".to_owned(),
     };
-    let what = format!("{} made token {} for {whom}, until {expires}", peer.user, token.id());
-    let answer = TokenAnswer {
+    let what =
+        format!("{} created token {} for {whom}, valid until {expires}", peer.user, token.id());
+    let answer = JoinTokenResponse {
         token: token.reveal(),
         ca_hash: keys.server_ca.hash().map_err(unavailable)?,
         server: joins.store.own_address(),
@@ -413,8 +417,9 @@ async fn renew(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<RenewRequest>,
-) -> Result<(Extension<Deed>, Json<JoinAnswer>), JoinRefusal> {
-    let peer = peer.ok_or_else(|| JoinRefusal::forbidden("renewing needs a valid certificate"))?;
+) -> Result<(Extension<Deed>, Json<JoinResponse>), JoinRejection> {
+    let peer =
+        peer.ok_or_else(|| JoinRejection::forbidden("renewal requires a valid certificate"))?;
     let is_in = |group: &str| peer.groups.iter().any(|found| found == group);
     let node = peer.user.strip_prefix("system:node:").filter(|_| is_in("system:nodes"));
     let node = node.map(NodeName::new);
@@ -422,7 +427,9 @@ async fn renew(
         Some(node) => node_leaf(node)?,
         None if is_in(SERVERS_GROUP) => server_leaf(&request.names, joins.store.view().config()),
         None => {
-            return Err(JoinRefusal::forbidden("only nodes and servers renew certificates here"));
+            return Err(JoinRejection::forbidden(
+                "only nodes and servers can renew certificates at this endpoint",
+            ));
         }
     };
     let keys = joins.keys.borrow().clone();
@@ -443,12 +450,14 @@ pub fn node_leaf_of(node: &NodeName, names: Vec<String>) -> Leaf {
     }
 }
 
-fn node_leaf(node: &NodeName) -> Result<Leaf, JoinRefusal> {
+fn node_leaf(node: &NodeName) -> Result<Leaf, JoinRejection> {
     let plain = |b: u8| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.');
     if node.as_str().is_empty() || node.as_str().len() > 253 || !node.as_str().bytes().all(plain) {
-        let message =
-            format!("{:?} is not a node name: lower-case letters, digits, - and .", node.as_str());
-        return Err(JoinRefusal::new(StatusCode::BAD_REQUEST, "BadRequest", message));
+        let message = format!(
+            "invalid node name {:?}: use 1 to 253 lowercase letters, digits, '-' and '.'",
+            node.as_str()
+        );
+        return Err(JoinRejection::new(StatusCode::BAD_REQUEST, "BadRequest", message));
     }
     Ok(node_leaf_of(node, Vec::new()))
 }
@@ -493,20 +502,23 @@ pub fn server_leaf(names: &[String], cluster: Option<&ClusterConfig>) -> Leaf {
     }
 }
 
-fn malformed(error: &pki::Error) -> JoinRefusal {
-    JoinRefusal::new(StatusCode::BAD_REQUEST, "BadRequest", format!("the signing request: {error}"))
+fn malformed(error: &pki::Error) -> JoinRejection {
+    JoinRejection::new(
+        StatusCode::BAD_REQUEST,
+        "BadRequest",
+        format!("invalid certificate signing request: {error}"),
+    )
 }
 
-pub(crate) fn unavailable(error: impl ToString) -> JoinRefusal {
-    JoinRefusal::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", error)
+pub(crate) fn unavailable(error: impl ToString) -> JoinRejection {
+    JoinRejection::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", error)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Must not happen: who has a token for nodes gets a certificate with which a machine can pass
-    /// for a server.
+    /// A node token must not yield a certificate that can impersonate a server.
     #[test]
     fn node_name_cannot_be_a_server_hostname_or_address() {
         let cluster = ClusterConfig::with_id("test");

@@ -1,7 +1,7 @@
-//! The members of the log: adds a server, replaces a lost one, moves one, or removes one.
+//! Raft membership: adds, replaces, moves or removes a server.
 //!
-//! A lost server counts as a member until it is removed: of three servers with one lost, no further
-//! server may be lost. This module decides which change is allowed; the log then makes it.
+//! A lost server remains a member until it is removed: with one of three servers lost, no further
+//! failure is tolerated. This module decides which change is allowed; Raft then performs it.
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -11,45 +11,45 @@ use raft::{Member, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::join::{JoinRefusal, Joins};
+use super::join::{JoinRejection, Joins};
 use crate::{
     SERVERS_GROUP, Store, audit, audit::Asker, http::leader_client::exchange,
     membership::silence::printed_member,
 };
 
-/// The path on which a server asks to become a member.
+/// The path where a server requests membership.
 pub(crate) const PATH: &str = "/mainstay/v1/members";
 
-/// The path on which a member tells its new address.
+/// The path where a member announces its new address.
 pub(crate) const MOVE_PATH: &str = "/mainstay/v1/members/move";
 
 /// The path on which an administrator removes a server.
 pub(crate) const REMOVE_PATH: &str = "/mainstay/v1/members/remove";
 
-/// Time of silence, a few heartbeats, after which a server does not count towards a majority.
-const SILENT_AFTER: Duration = Duration::from_secs(3);
+/// How long a server must be unreachable (a few heartbeats) to no longer count toward quorum.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
-/// Time of silence, several elections, after which a server counts as gone and another server may
-/// have its address.
-const GONE_AFTER: Duration = Duration::from_secs(10);
+/// How long a server must be unreachable (several elections) to be considered lost, so that another
+/// server can take its address.
+const MEMBER_LOST_AFTER: Duration = Duration::from_secs(10);
 
-/// Time that a joining server waits for the member with its address to count as gone.
-const GONE_WAIT: Duration = Duration::from_secs(20);
+/// How long a joining server waits for the member at its address to be considered lost.
+const MEMBER_LOST_WAIT: Duration = Duration::from_secs(20);
 
 /// Time between two checks of that member.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Time until a member that could not tell its new address tries again.
-const TELL_AGAIN: Duration = Duration::from_secs(1);
+/// Retry delay for a member that could not announce its new address.
+const ANNOUNCE_RETRY: Duration = Duration::from_secs(1);
 
-/// Longest wait for the answer to that.
-const TELL_MAX: Duration = Duration::from_secs(20);
+/// Timeout for that announcement.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The request of a server with a certificate to become a member of the log, or to move.
+/// A request from a server with a certificate to become a Raft member, or to change its address.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct MemberRequest {
-    /// The server's id in the log.
+    /// The server's Raft id.
     pub id: NodeId,
     /// The address at which the other servers reach the new member.
     pub address: SocketAddr,
@@ -62,18 +62,18 @@ pub struct MemberRequest {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RemoveRequest {
-    /// The member's id, the beginning of the id, or the member's address.
+    /// The member's id, a prefix of the id, or the member's address.
     pub server: String,
 }
 
-/// The members as the leader sees them, each with the time since its last answer.
+/// The members as the leader sees them, each with the time since its last response.
 struct Servers {
     own: NodeId,
     all: Vec<(Member, Duration)>,
 }
 
 impl Servers {
-    /// `None` when this server does not lead.
+    /// `None` if this server is not the leader.
     fn of(store: &Store) -> Option<Self> {
         let silence = store.node().silence()?;
         let silent = |m: Member| (silence.get(&m.id).copied().unwrap_or_default(), m);
@@ -81,7 +81,7 @@ impl Servers {
         Some(Self { own: store.id(), all })
     }
 
-    /// The member that a person names by its id or address.
+    /// Finds a member by id or address.
     fn find(&self, name: &str) -> Result<&Member, String> {
         let is_meant = |m: &&Member| {
             let host = m.address.rsplit_once(':').map_or("", |(host, _)| host);
@@ -91,18 +91,22 @@ impl Servers {
         let found: Vec<&Member> = self.all.iter().map(|(m, _)| m).filter(is_meant).collect();
         match found.as_slice() {
             [one] => Ok(one),
-            [] => Err(format!("{name:?} is not a server of this cluster: `mainstay server list`")),
-            _ => Err(format!("{name:?} is more than one server: name the address and port")),
+            [] => {
+                Err(format!("{name:?} is not a server of this cluster; see `mainstay server list`"))
+            }
+            _ => {
+                Err(format!("{name:?} matches more than one server; specify the address and port"))
+            }
         }
     }
 
-    /// Refuses to remove a member when the others would have no majority.
+    /// Rejects removing a member if the others would have no quorum.
     fn keeps(&self, leaving: &Member) -> Result<(), String> {
         let others = self.all.iter().filter(|(m, _)| m.voter && m.id != leaving.id);
         let (mut left, mut silent) = (0, Vec::new());
         for (member, ago) in others {
             left += 1;
-            if *ago >= SILENT_AFTER {
+            if *ago >= UNREACHABLE_AFTER {
                 silent.push(member.address.as_str());
             }
         }
@@ -112,8 +116,8 @@ impl Servers {
         Err(match left {
             0 => format!("{} is the only server", leaving.address),
             _ => format!(
-                "without {} only {} of {left} servers would answer, and nothing could be written: \
-                 take out {} first, or let another server join",
+                "removing {} would leave only {} of {left} servers reachable, and the cluster would lose quorum; \
+                 remove {} first, or add another server",
                 leaving.address,
                 left - silent.len(),
                 silent.join(" and "),
@@ -121,26 +125,28 @@ impl Servers {
         })
     }
 
-    /// The member with this address, which the new server replaces; an error while that member
-    /// answers.
+    /// The member at this address, which the new server replaces; an error while that member is
+    /// reachable.
     fn replaced(&self, id: NodeId, address: &str) -> Result<Option<&Member>, String> {
         let same = |(m, _): &&(Member, Duration)| m.address == address && m.id != id;
         match self.all.iter().find(same) {
             None => Ok(None),
-            Some((member, ago)) if member.id != self.own && *ago >= GONE_AFTER => Ok(Some(member)),
+            Some((member, ago)) if member.id != self.own && *ago >= MEMBER_LOST_AFTER => {
+                Ok(Some(member))
+            }
             Some((member, _)) => Err(format!(
-                "{address} is the address of server {:016x}, which answers: give this one an \
-                 address of its own with --advertise",
+                "{address} is in use by server {:016x}, which is still reachable; set a different address with \
+                 --advertise",
                 member.id
             )),
         }
     }
 
-    /// The member that leaves when a server joins: the one at its address, or the one that it
-    /// names. An error while that member answers.
+    /// The member that leaves when a server joins: the one at its address, or the one it specifies.
+    /// An error while that member is reachable.
     fn leaving(&self, request: &MemberRequest) -> Result<Option<&Member>, String> {
         let at_address = self.replaced(request.id, &request.address.to_string())?;
-        // A server asks again when it has missed the answer.
+        // A server retries if it missed the response.
         let is_done = self.all.iter().any(|(m, _)| m.id == request.id && m.voter);
         let Some(name) = request.replaces.as_ref().filter(|_| !is_done) else {
             return Ok(at_address);
@@ -148,40 +154,39 @@ impl Servers {
         let named = self.find(name)?;
         if let Some(other) = at_address.filter(|other| other.id != named.id) {
             return Err(format!(
-                "{} is another member's address: take that one out first",
+                "{} is in use by another member; remove that member first",
                 other.address
             ));
         }
-        match self.all.iter().any(|(m, ago)| m.id == named.id && *ago >= GONE_AFTER) {
+        match self.all.iter().any(|(m, ago)| m.id == named.id && *ago >= MEMBER_LOST_AFTER) {
             true => Ok(Some(named)),
-            false => Err(format!("{name} still answers: stop it first")),
+            false => Err(format!("{name} is still reachable; stop it first")),
         }
     }
 
-    /// Refuses to move a server that is not a member, or to the address of another member.
+    /// Rejects moving a server that is not a member, or moving one to another member's address.
     fn may_move(&self, id: NodeId, address: &str) -> Result<(), String> {
         self.find(&format!("{id:016x}"))?;
         match self.all.iter().find(|(m, _)| m.address == address && m.id != id) {
-            Some((other, _)) => {
-                Err(format!("{address} is the address of server {:016x}", other.id))
-            }
+            Some((other, _)) => Err(format!("{address} is in use by server {:016x}", other.id)),
             None => Ok(()),
         }
     }
 }
 
 /// The caller, if it is an administrator.
-pub(crate) fn administrator(peer: Option<Extension<Peer>>) -> Result<Peer, JoinRefusal> {
+pub(crate) fn administrator(peer: Option<Extension<Peer>>) -> Result<Peer, JoinRejection> {
     let is_one = |p: &Peer| p.groups.iter().any(|g| g == "system:masters");
     let found = peer.map(|Extension(peer)| peer).filter(is_one);
-    found.ok_or_else(|| JoinRefusal::forbidden("only an administrator may do this"))
+    found
+        .ok_or_else(|| JoinRejection::forbidden("only an administrator can perform this operation"))
 }
 
-/// Refuses callers that are not servers.
-fn only_servers(peer: Option<Extension<Peer>>) -> Result<(), JoinRefusal> {
+/// Denies callers that are not servers.
+fn only_servers(peer: Option<Extension<Peer>>) -> Result<(), JoinRejection> {
     match peer.is_some_and(|peer| peer.groups.iter().any(|g| g == SERVERS_GROUP)) {
         true => Ok(()),
-        false => Err(JoinRefusal::forbidden("only a server that joined may become a member")),
+        false => Err(JoinRejection::forbidden("only a server that has joined can become a member")),
     }
 }
 
@@ -190,14 +195,14 @@ pub(crate) async fn add(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<MemberRequest>,
-) -> Result<(Extension<Deed>, Json<Vec<String>>), JoinRefusal> {
+) -> Result<(Extension<Deed>, Json<Vec<String>>), JoinRejection> {
     only_servers(peer)?;
     let address = request.address.to_string();
     let replaced = replaced(&joins.store, &request).await?;
     joins.store.node().add(request.id, &address, replaced.as_ref()).await?;
-    let replacing = replaced.map(|old| format!(" in the place of {:016x}", old.id));
+    let replacing = replaced.map(|old| format!(", replacing {:016x}", old.id));
     let what = format!(
-        "server {:016x} at {address} is a member{}",
+        "server {:016x} at {address} became a member{}",
         request.id,
         replacing.unwrap_or_default()
     );
@@ -205,15 +210,15 @@ pub(crate) async fn add(
     Ok((audit::record(&joins.store, "ServerAdded", None, what, from), Json(members)))
 }
 
-/// The member that a new server replaces; waits until that member counts as gone.
-async fn replaced(store: &Store, request: &MemberRequest) -> Result<Option<Member>, JoinRefusal> {
-    let deadline = Instant::now() + GONE_WAIT;
+/// The member that a new server replaces; waits until that member is considered lost.
+async fn replaced(store: &Store, request: &MemberRequest) -> Result<Option<Member>, JoinRejection> {
+    let deadline = Instant::now() + MEMBER_LOST_WAIT;
     loop {
-        let servers = Servers::of(store).ok_or_else(|| JoinRefusal::elsewhere(store))?;
+        let servers = Servers::of(store).ok_or_else(|| JoinRejection::elsewhere(store))?;
         match servers.leaving(request) {
             Ok(replaced) => return Ok(replaced.cloned()),
             Err(why) if Instant::now() >= deadline => {
-                return Err(JoinRefusal::new(StatusCode::CONFLICT, "Conflict", why));
+                return Err(JoinRejection::new(StatusCode::CONFLICT, "Conflict", why));
             }
             Err(_) => tokio::time::sleep(LOOK).await,
         }
@@ -225,33 +230,34 @@ pub(crate) async fn relocate(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<MemberRequest>,
-) -> Result<(Extension<Deed>, Json<()>), JoinRefusal> {
+) -> Result<(Extension<Deed>, Json<()>), JoinRejection> {
     only_servers(peer)?;
     let (id, address) = (request.id, request.address.to_string());
-    let servers = Servers::of(&joins.store).ok_or_else(|| JoinRefusal::elsewhere(&joins.store))?;
-    let conflict = |why| JoinRefusal::new(StatusCode::CONFLICT, "Conflict", why);
+    let servers =
+        Servers::of(&joins.store).ok_or_else(|| JoinRejection::elsewhere(&joins.store))?;
+    let conflict = |why| JoinRejection::new(StatusCode::CONFLICT, "Conflict", why);
     servers.may_move(id, &address).map_err(conflict)?;
     joins.store.node().set_address(id, &address).await?;
-    let what = format!("server {id:016x} is at {address} now");
+    let what = format!("server {id:016x} moved to {address}");
     Ok((audit::record(&joins.store, "ServerMoved", None, what, from), Json(())))
 }
 
-/// Tells the leader this server's address, until the log has no other one for it. No leader reaches
-/// this server before, so it asks each member.
+/// Announces this server's address to the leader until the Raft log has no other address for it.
+/// Until then no leader can reach this server, so it tries each member.
 pub(crate) async fn announce_address(store: Store, address: SocketAddr) {
     let request = MemberRequest { id: store.id(), address, replaces: None };
-    let body = serde_json::to_vec(&request).expect("an id and an address are JSON");
+    let body = serde_json::to_vec(&request).expect("an id and an address serialize to JSON");
     let (own, mut refusals) = (address.to_string(), BTreeSet::new());
     loop {
-        // A log that has just started shows its members a moment later.
-        tokio::time::sleep(TELL_AGAIN).await;
+        // A Raft node that has just started reports its members a moment later.
+        tokio::time::sleep(ANNOUNCE_RETRY).await;
         let members = store.members();
         if members.iter().any(|member| member.id == request.id && member.address == own) {
             return;
         }
         for member in members.iter().filter(|_| members.iter().any(|m| m.id == request.id)) {
             let at = if member.id == request.id { &own } else { &member.address };
-            match exchange(store.tls(), at, MOVE_PATH, body.clone(), TELL_MAX).await {
+            match exchange(store.tls(), at, MOVE_PATH, body.clone(), ANNOUNCE_TIMEOUT).await {
                 Ok(()) => return,
                 Err(error) if refusals.insert(error.to_string()) => {
                     tracing::info!(event = "new address not taken", server = at, %error);
@@ -267,14 +273,17 @@ pub(crate) async fn remove(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<RemoveRequest>,
-) -> Result<(Extension<Deed>, Json<report::Member>), JoinRefusal> {
+) -> Result<(Extension<Deed>, Json<report::Member>), JoinRejection> {
     let peer = administrator(peer)?;
-    let servers = Servers::of(&joins.store).ok_or_else(|| JoinRefusal::elsewhere(&joins.store))?;
-    let unknown = |why| JoinRefusal::new(StatusCode::NOT_FOUND, "NotFound", why);
+    let servers =
+        Servers::of(&joins.store).ok_or_else(|| JoinRejection::elsewhere(&joins.store))?;
+    let unknown = |why| JoinRejection::new(StatusCode::NOT_FOUND, "NotFound", why);
     let member = servers.find(&request.server).map_err(unknown)?;
-    servers.keeps(member).map_err(|why| JoinRefusal::new(StatusCode::CONFLICT, "Conflict", why))?;
+    servers
+        .keeps(member)
+        .map_err(|why| JoinRejection::new(StatusCode::CONFLICT, "Conflict", why))?;
     joins.store.node().remove(member.id).await?;
-    let what = format!("{} took server {:016x} at {} out", peer.user, member.id, member.address);
+    let what = format!("{} removed server {:016x} at {}", peer.user, member.id, member.address);
     let gone = printed_member(member, None);
     Ok((audit::record(&joins.store, "ServerRemoved", None, what, from), Json(gone)))
 }
@@ -283,8 +292,8 @@ pub(crate) async fn remove(
 mod tests {
     use super::*;
 
-    /// The servers 1, 2, …; the first leads. `silent` has the seconds since the last answer of
-    /// each.
+    /// Servers 1, 2, …; the first is the leader. `silent` has the seconds since each one's last
+    /// response.
     fn servers(silent: &[u64]) -> Servers {
         let member = |(at, seconds): (usize, &u64)| {
             let id = at as u64 + 1;
@@ -308,8 +317,7 @@ mod tests {
         }
     }
 
-    /// Must not happen: a change that leaves no majority, after which the members cannot be changed
-    /// any more.
+    /// A change must not lose quorum, after which membership could no longer be changed.
     #[test]
     fn member_removal_must_preserve_quorum() {
         let keeps = |silent: &[u64], id: usize| {
@@ -319,7 +327,7 @@ mod tests {
         assert_eq!(keeps(&[0, 0, 99], 3), Ok(()), "the one that was lost");
         assert_eq!(keeps(&[0, 0, 0], 1), Ok(()), "the one that leads");
         let why = keeps(&[0, 0, 99], 2).unwrap_err();
-        assert!(why.contains("only 1 of 2 servers") && why.contains("take out 10.0.0.3"), "{why}");
+        assert!(why.contains("only 1 of 2 servers") && why.contains("remove 10.0.0.3"), "{why}");
         assert!(keeps(&[0], 1).unwrap_err().contains("the only server"));
         assert_eq!(keeps(&[0, 0], 2), Ok(()));
     }
@@ -334,9 +342,9 @@ mod tests {
         assert_eq!(leaving(9, "10.0.0.9:6443", "10.0.0.3"), Ok(Some(3)));
         assert_eq!(leaving(2, "10.0.0.2:6443", "10.0.0.7"), Ok(None), "it asks again");
         for (address, name, why) in [
-            ("10.0.0.9:6443", "10.0.0.2", "still answers"),
+            ("10.0.0.9:6443", "10.0.0.2", "is still reachable"),
             ("10.0.0.9:6443", "10.0.0.7", "not a server"),
-            ("10.0.0.4:6443", "10.0.0.3", "another member's address"),
+            ("10.0.0.4:6443", "10.0.0.3", "in use by another member"),
         ] {
             assert!(leaving(9, address, name).unwrap_err().contains(why), "{why}");
         }
@@ -346,7 +354,7 @@ mod tests {
     fn member_can_move_only_to_an_unused_address() {
         let all = servers(&[0, 0, 99]);
         assert_eq!(all.may_move(3, "10.0.0.9:6443"), Ok(()));
-        assert!(all.may_move(3, "10.0.0.2:6443").unwrap_err().contains("is the address of"));
+        assert!(all.may_move(3, "10.0.0.2:6443").unwrap_err().contains("is in use by server"));
         assert!(all.may_move(9, "10.0.0.9:6443").unwrap_err().contains("not a server"));
     }
 
@@ -358,7 +366,10 @@ mod tests {
         assert_eq!(replaced(9, "10.0.0.3:6443"), Ok(Some(3)));
         assert_eq!(replaced(3, "10.0.0.3:6443"), Ok(None), "it asks again");
         for alive in ["10.0.0.1:6443", "10.0.0.2:6443"] {
-            assert!(replaced(9, alive).unwrap_err().contains("which answers"), "{alive}");
+            assert!(
+                replaced(9, alive).unwrap_err().contains("which is still reachable"),
+                "{alive}"
+            );
         }
     }
 }

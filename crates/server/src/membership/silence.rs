@@ -1,4 +1,4 @@
-//! The servers that answer the leader, and the time since the last answer of the others.
+//! Which servers the leader can reach, and the time since the others last responded.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,51 +12,49 @@ use tokio::time::Instant;
 
 use crate::{Store, http::leader_client::exchange};
 
-/// The path at which followers ask the leader which servers answer.
-pub(crate) const SILENCE_PATH: &str = "/mainstay/v1/members/silence";
+/// The path where followers ask the leader which servers are reachable.
+pub(crate) const REACHABILITY_PATH: &str = "/mainstay/v1/members/silence";
 
-/// Time that the leader may take for that answer.
-const SILENCE_ASK_MAX: Duration = Duration::from_secs(2);
+/// Timeout for that request.
+const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time for which a follower keeps the leader's answer: every client may ask whether a server is
-/// ready, as often as it likes.
-const SILENCE_FRESH: Duration = Duration::from_secs(1);
+/// How long a follower caches the leader's response: any client can query readiness, at any rate.
+const REACHABILITY_TTL: Duration = Duration::from_secs(1);
 
-/// Milliseconds since the last answer of each server, by the server's id.
+/// Milliseconds since each server's last response, by server id.
 pub(crate) type Silence = BTreeMap<String, u64>;
 
-/// The time since the last answer of each server; `None` unless this server leads.
+/// The time since each server's last response; `None` unless this server is the leader.
 pub(crate) fn silence(store: &Store) -> Option<Silence> {
     let milliseconds = |ago: Duration| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
     let all = store.node().silence()?.into_iter();
     Some(all.map(|(id, ago)| (format!("{id:016x}"), milliseconds(ago))).collect())
 }
 
-/// The leader's last answer; empty when the leader gave none.
+/// The leader's last response; empty if there was none.
 #[derive(Default)]
-pub(crate) struct LeaderSilence(tokio::sync::Mutex<Option<(Instant, Option<Silence>)>>);
+pub(crate) struct ReachabilityCache(tokio::sync::Mutex<Option<(Instant, Option<Silence>)>>);
 
-impl LeaderSilence {
+impl ReachabilityCache {
     async fn get(&self, store: &Store, leader: &Member) -> Option<Silence> {
-        // The lock is held during the request: callers that come meanwhile wait for the same
-        // answer.
+        // The lock is held during the request, so concurrent callers wait for the same response.
         let mut last = self.0.lock().await;
-        if let Some((_, silence)) = last.as_ref().filter(|(at, _)| at.elapsed() < SILENCE_FRESH) {
+        if let Some((_, silence)) = last.as_ref().filter(|(at, _)| at.elapsed() < REACHABILITY_TTL)
+        {
             return silence.clone();
         }
         let (tls, address) = (store.tls(), &leader.address);
-        let answer = exchange(tls, address, SILENCE_PATH, Vec::new(), SILENCE_ASK_MAX);
+        let answer = exchange(tls, address, REACHABILITY_PATH, Vec::new(), REACHABILITY_TIMEOUT);
         let silence: Option<Silence> = answer.await.ok();
         *last = Some((Instant::now(), silence.clone()));
         silence
     }
 }
 
-/// Adds to the status of the log which servers answer the leader; adds nothing when no leader
-/// answers.
-pub(crate) async fn with_silence(
+/// Adds to the Raft status which servers the leader can reach; adds nothing if no leader responds.
+pub(crate) async fn with_reachability(
     store: &Store,
-    last: &LeaderSilence,
+    last: &ReachabilityCache,
     mut facts: LogFacts,
 ) -> LogFacts {
     let leader = store.roles().borrow().leader.clone();
@@ -75,16 +73,16 @@ pub(crate) async fn with_silence(
     facts
 }
 
-/// The ids of the servers that could not store entries when they were last asked.
+/// The ids of the servers that could not store entries when last queried.
 #[derive(Default)]
 pub(crate) struct ImpairedServers(tokio::sync::Mutex<Option<(Instant, BTreeSet<String>)>>);
 
 impl ImpairedServers {
-    /// Marks the servers that answer but cannot store entries, and counts them as lost.
+    /// Marks the servers that are reachable but cannot store entries, and counts them as lost.
     pub(crate) async fn mark(&self, store: &Store, mut facts: LogFacts) -> LogFacts {
-        // The lock is held during the requests: callers that come meanwhile get the same answers.
+        // The lock is held during the requests, so concurrent callers get the same responses.
         let mut last = self.0.lock().await;
-        if last.as_ref().is_none_or(|(at, _)| at.elapsed() >= SILENCE_FRESH) {
+        if last.as_ref().is_none_or(|(at, _)| at.elapsed() >= REACHABILITY_TTL) {
             let impaired = Self::ask(store, &facts).await;
             *last = Some((Instant::now(), impaired));
         }
@@ -95,7 +93,8 @@ impl ImpairedServers {
         facts
     }
 
-    /// Asks only the servers that answer the leader, so that a lost server delays no status.
+    /// Queries only the servers that the leader can reach, so that a lost server does not delay the
+    /// status.
     async fn ask(store: &Store, facts: &LogFacts) -> BTreeSet<String> {
         let answers = store.members().into_iter().map(|member| async move {
             let id = format!("{:016x}", member.id);
@@ -117,7 +116,7 @@ pub(crate) fn printed_member(member: &Member, silent: Option<Duration>) -> repor
     }
 }
 
-/// The number of further servers that may be lost; `None` unless this server leads.
+/// The number of further server failures tolerated; `None` unless this server is the leader.
 pub(crate) fn losses_tolerated(store: &Store) -> Option<u64> {
     let silence = store.node().silence()?;
     let ago = |m: &Member| Some(silence.get(&m.id).copied().unwrap_or_default());

@@ -14,7 +14,8 @@ use crate::{
     notifications::Receiver,
 };
 
-/// Refuses cluster-wide settings with which no server would start. No other machine is contacted.
+/// Rejects cluster-wide settings that would prevent a server from starting. No other host is
+/// contacted.
 pub fn check_settings(config: &ServerConfig) -> Result<(), Error> {
     Section::ALL.into_iter().try_for_each(|section| check(config, section))
 }
@@ -54,12 +55,12 @@ pub(super) fn with_section(
     Ok(config)
 }
 
-/// How large State may become. With more, a snapshot could exceed the size that others take.
+/// The maximum size of State. Above it, a snapshot could exceed the size that other servers accept.
 pub(super) fn quota(config: &ServerConfig) -> Result<Quota, Error> {
     let mebibytes = config.raft.state_mebibytes_max.unwrap_or(Quota::MEBIBYTES);
     if !(1..=Quota::MEBIBYTES).contains(&mebibytes) {
         let most = Quota::MEBIBYTES;
-        let why = format!("raft.stateMebibytesMax: {mebibytes} does not lie between 1 and {most}");
+        let why = format!("raft.stateMebibytesMax: {mebibytes} must be between 1 and {most}");
         return Err(Error::Config(why));
     }
     Ok(Quota::of_mebibytes(mebibytes))
@@ -69,11 +70,11 @@ pub(super) fn prometheus(config: &ServerConfig) -> Result<Option<Prometheus>, Er
     config.autoscaling.prometheus.as_deref().map(Prometheus::new).transpose()
 }
 
-/// The receivers of notices, which must have different names.
+/// The notification receivers, which must have unique names.
 pub(super) fn receivers(config: &[NotifyConfig]) -> Result<Vec<Receiver>, Error> {
     let names: BTreeSet<&str> = config.iter().map(|receiver| receiver.name.as_str()).collect();
     if names.len() < config.len() || names.contains("") {
-        return Err(Error::Config("notify: each receiver needs a name of its own".to_owned()));
+        return Err(Error::Config("notify: each receiver must have a unique name".to_owned()));
     }
     config.iter().map(Receiver::new).collect()
 }

@@ -1,11 +1,12 @@
 //! The cluster-wide settings on this server.
 //!
 //! In: the server's own file, and the settings of the other servers (`sync`). Out: the active
-//! configuration, which is the same on all servers, and the differences from the file. `check` says
-//! whether this machine can use a value, and `tasks` has the loops that follow the settings.
+//! configuration, which is the same on all servers, and its differences from the file. `check`
+//! determines whether this host can use a value, and `tasks` has the loops that depend on the
+//! settings.
 //!
-//! The settings are not in State: whoever may write an object there could add an identity provider,
-//! or have a file of the servers sent to a receiver.
+//! The settings are not in State: anyone allowed to write an object there could add an identity
+//! provider, or have a file on the servers sent to a receiver.
 
 mod active;
 mod check;
@@ -27,7 +28,7 @@ pub(crate) use self::active::ActiveSettings;
 pub use self::check::check_settings;
 use super::{Error, clock, issuers::Issuers};
 
-/// The file with the [`SettingsRecord`] in a server's folder.
+/// The file with the [`SettingsRecord`] in a server's data directory.
 const FILE: &str = "settings.json";
 
 /// The name under which differences of `source` are reported. Its credentials are files of each
@@ -114,8 +115,8 @@ impl Settings {
                 mismatches.insert(name, text);
             } else if !section.has_value(&self.file, value) {
                 let text = format!(
-                    "has another `{name}` in server.yaml than the cluster, and uses the cluster's: \
-                     copy it from {FILE} in the server's folder, and restart the server"
+                    "has a different `{name}` in server.yaml than the cluster, and uses the cluster's value; copy \
+                     it from {FILE} in the server's data directory and restart the server"
                 );
                 mismatches.insert(name, text);
             }
@@ -123,7 +124,7 @@ impl Settings {
         state.mismatches = mismatches;
     }
 
-    /// Makes a value active. After an error the value before stays active.
+    /// Activates a value. On error, the previous value stays active.
     fn apply(&self, section: Section, value: &serde_json::Value) -> Result<(), Error> {
         let before = self.active();
         if section.has_value(&before.config, value) {
@@ -159,8 +160,8 @@ impl Settings {
     }
 }
 
-/// Prepares the folder of a server that joins a cluster with these settings. Sections that `config`
-/// leaves at their default get the cluster's value, where this machine can use it. Returns a
+/// Prepares the data directory of a server that joins a cluster with these settings. Sections that
+/// `config` leaves at their default get the cluster's value, if this host can use it. Returns a
 /// warning for each section that still differs.
 pub fn join_settings(
     dir: &Path,
@@ -175,8 +176,8 @@ pub fn join_settings(
         match check::with_section(config, section, value) {
             Ok(adopted) if section.is_default(config) => *config = adopted,
             Ok(_) => warnings.push(format!(
-                "`{name}` differs from the cluster's, and is not used; to change it for the \
-                 cluster, edit server.yaml of another server and restart that one"
+                "`{name}` differs from the cluster's value and is ignored; to change it for the cluster, edit \
+                 server.yaml on another server and restart that server"
             )),
             Err(error) => {
                 warnings.push(format!("cannot use the cluster's `{name}`: {}", error_chain(error)));
@@ -206,7 +207,7 @@ fn read_record(dir: &Path) -> Result<SettingsRecord, Error> {
     let path = dir.join(FILE);
     match std::fs::read(&path) {
         Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
-            let fix = "delete it; the server gets the settings from server.yaml and the others";
+            let fix = "delete it; the server will restore the settings from server.yaml and the other servers";
             Error::Config(format!("{}: {error}: {fix}", path.display()))
         }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(SettingsRecord::default()),
@@ -219,7 +220,7 @@ fn write_record(path: &Path, record: &SettingsRecord) -> io::Result<()> {
 }
 
 fn file_error(path: &Path, cause: io::Error) -> Error {
-    Error::File { field: "the cluster's settings", path: path.display().to_string(), cause }
+    Error::File { field: "cluster settings", path: path.display().to_string(), cause }
 }
 
 fn error_chain(error: Error) -> String {

@@ -27,10 +27,10 @@ const PATH: &str = "/mainstay/v1/members/settings";
 /// they change, and when another server becomes the leader.
 const EXCHANGE_EVERY: Duration = Duration::from_secs(30);
 
-/// The time within which another server must answer.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// Timeout for another server's response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The request and the answer of an exchange.
+/// The request and response of an exchange.
 #[derive(Debug, Serialize, Deserialize)]
 struct SettingsMessage {
     cluster: ClusterSettings,
@@ -76,7 +76,7 @@ async fn answer(
 pub(crate) async fn run(settings: Arc<Settings>, store: Store, synced: watch::Sender<bool>) {
     let (mut roles, mut active) = (store.roles(), settings.subscribe());
     let mut reported = Mismatches::new();
-    // The members are known once the log has answered.
+    // The members are known once the Raft node has responded.
     while store.node().is_initialized().await.is_ok() {
         roles.mark_unchanged();
         active.mark_unchanged();
@@ -105,8 +105,8 @@ async fn exchange_with_all(settings: &Settings, store: &Store) {
     settings.merge(cluster);
     settings.lock().other_source = (!differences.is_empty()).then(|| {
         format!(
-            "has another {}; the leader's is used: make server.yaml the same on all servers",
-            differences.join(", another ")
+            "has a different {}; the leader's value is used; make server.yaml the same on all servers",
+            differences.join(", a different ")
         )
     });
 }
@@ -119,7 +119,11 @@ async fn request(
 ) -> Option<(Member, SettingsMessage)> {
     let answer = async {
         let body = serde_json::to_vec(own)?;
-        timeout(ANSWER_MAX, exchange(store.tls(), &member.address, PATH, body, ANSWER_MAX)).await?
+        timeout(
+            RESPONSE_TIMEOUT,
+            exchange(store.tls(), &member.address, PATH, body, RESPONSE_TIMEOUT),
+        )
+        .await?
     };
     match answer.await {
         Ok(answer) => Some((member, answer)),
@@ -138,7 +142,7 @@ async fn report(store: &Store, mismatches: Mismatches, reported: &mut Mismatches
         if reported.contains_key(setting) || address.is_empty() {
             continue;
         }
-        let message = format!("the server {address} {text}");
+        let message = format!("server {address} {text}");
         tracing::warn!(event = "settings mismatch", setting, "{message}");
         let regarding = Key::of::<Namespace>("", "kube-system");
         let event = NewEvent {

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, num::NonZero, sync::Arc, time::Duration};
 
 use config::Section;
-use delivery::notices::NoticeReceiver;
+use delivery::notices::NotificationReceiver;
 use futures_util::future::{OptionFuture, join_all};
 use gitops::StatusWriter;
 use supervisor::CriticalTasks;
@@ -21,7 +21,7 @@ use crate::{
     leader_tasks::{acme::Acme, autoscale, controller_manager},
 };
 
-/// The time until a loop is started again whose files could not be read.
+/// Delay before restarting a loop whose files could not be read.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// Spawns the exchange of settings and the loops that depend on them. `address` is where other
@@ -67,8 +67,9 @@ pub(crate) fn spawn(
     }));
     loops.spawn(restarter.run(&[Section::Notify], |server, active, stop| {
         let notify = active.config.notify.iter();
-        let hearers =
-            notify.map(|to| NoticeReceiver { name: to.name.clone(), kind: to.kind }).collect();
+        let hearers = notify
+            .map(|to| NotificationReceiver { name: to.name.clone(), kind: to.kind })
+            .collect();
         let source = &active.config.source;
         let (store, mirror) = (server.store.shared(), server.mirror.clone());
         let policy = publish_policy(source, mirror.remote());
@@ -81,15 +82,15 @@ pub(crate) fn spawn(
 #[derive(Clone)]
 struct Restarter {
     server: Arc<Backend>,
-    /// Whether this server has asked the others for their settings. One that was down must not
-    /// lead with outdated ones.
+    /// Whether this server has requested the others' settings. A server that was down must not lead
+    /// with outdated ones.
     synced: watch::Receiver<bool>,
     stop: CancellationToken,
 }
 
 impl Restarter {
-    /// Runs the loop that `start` makes, until `stop`. When one of `sections` changes, the loop is
-    /// cancelled by its token, and started again once it has ended.
+    /// Runs the loop that `start` creates, until `stop`. When one of `sections` changes, the loop
+    /// is canceled through its token, and restarted once it has exited.
     async fn run<F: Future<Output: Send>>(
         mut self,
         sections: &'static [Section],

@@ -1,38 +1,39 @@
-//! Looks for one order of all calls about an object that explains their answers.
+//! Searches for one order of all calls on an object that explains their responses.
 //!
-//! The search goes through the history once, and keeps all orders that explain it so far. A call
-//! gets its place when it ends, or when a call that ends needs it first (Lowe, "Testing for
+//! The search makes one pass through the history, and keeps all orders that explain it so far. A
+//! call is placed when it ends, or when a call that ends needs it first (Lowe, "Testing for
 //! linearizability", 2017).
 //!
-//! A write without an answer may count at any later time, so `n` of them allow `2^n` orders. Two
-//! rules leave few of them. Such writes are all alike if nobody sees their content. And of two
-//! orders that differ only in their use of such writes, the one that has more left is enough.
+//! A write without a response may take effect at any later time, so `n` of them allow `2^n` orders.
+//! Two rules prune most of them. Such writes are interchangeable if no client sees their content.
+//! And of two orders that differ only in their use of such writes, it is enough to keep the one
+//! with more left.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Answer, Call, Content, Operation};
 
-/// Stands for each content that no client has seen.
+/// Represents any content that no client has seen.
 const UNSEEN: Content = Some(u64::MAX);
 
-/// Numbers of writes without an answer.
-type SilentWrites = BTreeMap<Operation, usize>;
+/// Counts of writes without a response.
+type UnackedWrites = BTreeMap<Operation, usize>;
 
 /// What an order of the calls so far means for later calls.
 #[derive(Clone, Debug, Default)]
 struct Order {
     content: Content,
-    /// The calls that have a place and have not ended yet.
+    /// The calls that are placed but have not ended yet.
     early: BTreeSet<usize>,
-    used: SilentWrites,
+    used: UnackedWrites,
 }
 
-/// The search at one place of the history.
+/// The search state at one position in the history.
 struct Search<'a> {
     calls: &'a [&'a Call],
-    /// The calls that have begun, and whose answer is still to come.
+    /// The calls that have started and are awaiting their response.
     open: BTreeSet<usize>,
-    silent: SilentWrites,
+    silent: UnackedWrites,
     orders: Vec<Order>,
 }
 
@@ -58,7 +59,9 @@ pub(super) fn unexplained(calls: &[&Call]) -> Option<String> {
                 let content = search.orders.first()?.content;
                 if !search.end(number) {
                     let what = format!("{answer:?} to {operation:?}: {content:?}");
-                    return Some(format!("{object}: no order of all calls explains {what}"));
+                    return Some(format!(
+                        "{object}: not linearizable: no order of the calls explains {what}"
+                    ));
                 }
             }
         }
@@ -67,12 +70,12 @@ pub(super) fn unexplained(calls: &[&Call]) -> Option<String> {
 }
 
 impl Search<'_> {
-    /// Lets one more write count from now on, or never.
+    /// Allows one more write to take effect at any later time, or never.
     fn allow(&mut self, write: Operation) {
         *self.silent.entry(write).or_default() += 1;
     }
 
-    /// Gives a call its place in each order, in every way. Returns whether an order is left.
+    /// Places a call in each order, in every possible way. Returns whether any order remains.
     fn end(&mut self, number: usize) -> bool {
         let (mut waiting, mut tried) = (VecDeque::from(std::mem::take(&mut self.orders)), vec![]);
         while let Some(mut order) = waiting.pop_front() {
@@ -80,7 +83,7 @@ impl Search<'_> {
                 keep(&mut self.orders, &order);
             } else if keep(&mut tried, &order) {
                 waiting.extend(self.with_open_call(&order));
-                waiting.extend(self.with_silent_write(&order));
+                waiting.extend(self.with_unacked_write(&order));
             }
         }
         self.open.remove(&number);
@@ -99,8 +102,8 @@ impl Search<'_> {
         next.collect()
     }
 
-    /// The order with each write without an answer that can come next.
-    fn with_silent_write(&self, order: &Order) -> impl Iterator<Item = Order> {
+    /// The order extended with each unacknowledged write that can come next.
+    fn with_unacked_write(&self, order: &Order) -> impl Iterator<Item = Order> {
         let exchange = |to| Operation::Exchange { from: order.content, to };
         let blind = self.silent.range(Operation::Write(None)..=Operation::Write(UNSEEN));
         let all = blind.chain(self.silent.range(exchange(None)..=exchange(UNSEEN)));
@@ -110,7 +113,7 @@ impl Search<'_> {
                 return None;
             };
             let mut next = Order { content, ..order.clone() };
-            // A content never comes back, so that its exchange needs no count.
+            // A content value never recurs, so its exchange needs no count.
             if !matches!(write, Operation::Exchange { from: Some(_), .. }) {
                 *next.used.entry(*write).or_default() += 1;
             }
@@ -148,7 +151,7 @@ impl Order {
         self.used.get(write).copied().unwrap_or(0)
     }
 
-    /// Whether this order can go on in every way in which the other one can.
+    /// Whether this order can continue in every way that the other one can.
     fn covers(&self, other: &Self) -> bool {
         (self.content, &self.early) == (other.content, &other.early)
             && self.used.iter().all(|(write, count)| *count <= other.uses(write))
@@ -166,7 +169,7 @@ impl Call {
         }
     }
 
-    /// The content after the call, if its answer fits the content before it.
+    /// The content after the call, if its response is consistent with the content before it.
     fn after(&self, before: Content) -> Option<Content> {
         match (self.operation, self.answer) {
             (Operation::Read, Answer::Found(found)) => (found == before).then_some(before),
@@ -193,7 +196,8 @@ mod tests {
 
     use super::{super::History, *};
 
-    /// Three clients call an object. A third of their calls get no answer, and half of these count.
+    /// Three clients operate on an object. A third of their calls get no response, and half of
+    /// those take effect.
     fn history(rng: &mut StdRng, count: u64) -> History {
         let (mut history, mut content, mut read) = (History::default(), None, None);
         let mut open: Vec<(usize, Answer)> = vec![];
@@ -263,7 +267,7 @@ mod tests {
         assert!((500..2_500).contains(&wrong), "{wrong}");
     }
 
-    /// What must not happen: the search for an order that does not exist never ends.
+    /// The search must terminate even if no order exists.
     #[test]
     fn linearizability_check_terminates_on_long_histories_with_lost_responses() {
         let mut history = history(&mut StdRng::seed_from_u64(1), 600);

@@ -1,14 +1,14 @@
-//! The part of a random run that has claims with contents, hooks and operational writes.
+//! The part of a random run that covers PVCs with data, hooks and operational writes.
 
 use super::{IMAGES, RandomRun};
 
-/// A StatefulSet in a namespace of its own, and a Deployment with a claim of the same name.
+/// A StatefulSet in its own namespace, and a Deployment with a PVC of the same name.
 const LEDGER: &str = "bank/ledger";
 const ORDERS: &str = "orders";
 
 impl RandomRun {
     /// Declares the images of the workloads and hooks of this module.
-    pub(super) fn begin_stateful(&mut self) {
+    pub(super) fn init_stateful(&mut self) {
         for app in ["ledger", ORDERS] {
             for (tag, how) in IMAGES {
                 self.perform(format!("image {app}:{tag} {how}"));
@@ -49,7 +49,7 @@ impl RandomRun {
         commands.into_iter().for_each(|command| self.perform(command));
     }
 
-    /// Scales or restarts a workload, or rolls back, as a person on call does.
+    /// Scales or restarts a workload, or rolls back, as an on-call operator would.
     pub(super) fn operate(&mut self) {
         let name = format!("o{}", self.script.len());
         let workload = self.one_of(&["web", "api", LEDGER, ORDERS]);
@@ -68,7 +68,7 @@ impl RandomRun {
         }
     }
 
-    /// A claim that is larger with each commit, so that no revert can restore its size.
+    /// A PVC that grows with each commit, so that no revert can restore its size.
     fn grown_claim(&self) -> String {
         format!("claim {ORDERS} size={}Mi", 100 + self.commits)
     }

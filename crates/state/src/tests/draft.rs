@@ -42,8 +42,8 @@ impl Bench {
     }
 }
 
-/// Must not happen: servers of two releases store two different objects, because one of them knows
-/// fewer fields, kinds or defaults.
+/// Servers of two releases must not store different objects because one of them knows fewer fields,
+/// kinds or defaults.
 #[test]
 fn object_merged_by_a_newer_release_is_stored_unchanged() {
     let mut newer = web(1, "web").value();
@@ -120,7 +120,7 @@ fn commit_tolerates_concurrent_status_updates_but_no_other_changes() {
     assert_eq!(bench.state.view().head().unwrap().commit, commit('b'));
 }
 
-/// Must not happen: a change that one release refuses is stored by another.
+/// A change that one release rejects must not be stored by another.
 #[test]
 fn immutable_fields_are_validated_by_the_proposer() {
     let mut bench = Bench::new();
@@ -171,9 +171,9 @@ fn entries_and_snapshots_use_a_version_that_all_servers_can_read() {
     }
 }
 
-/// The log has everything that `apply` makes by itself: uids, addresses, events, the selector of a
-/// Job, objects of custom kinds. Neither the log nor the digest is ever written anew: another
-/// result needs another version of the log.
+/// The log covers everything that `apply` generates: uids, addresses, events, the selector of a
+/// Job, custom resources. Never regenerate the log or the digest: a different result needs a new
+/// log version.
 #[test]
 fn a_log_of_version_4_gives_the_same_state_in_every_release() {
     let mut state = State::default();

@@ -6,14 +6,14 @@ use flate2::{Decompress, FlushDecompress, Status};
 
 use super::{CONTROL, FLAG_FIN, HEAD_BYTES, StreamId, VERSION, dictionary::dictionary, kind};
 
-/// Most bytes of a control frame. Kubernetes' headers have less than 100.
+/// Maximum size in bytes of a control frame. Kubernetes' headers have less than 100.
 pub(super) const CONTROL_BYTES_MAX: usize = 16 << 10;
 
-/// Most bytes of one frame's uncompressed headers: a small frame can contain large ones.
+/// Maximum size of one frame's uncompressed headers: a small frame can contain large ones.
 pub(super) const HEADER_BYTES_MAX: usize = 64 << 10;
 
-/// Most streams on which a client may send at the same time. A forwarded connection has two;
-/// browsers open a few dozen connections.
+/// Maximum number of streams on which a client may send at the same time. A forwarded connection
+/// has two; browsers open a few dozen connections.
 pub(super) const STREAMS_MAX: usize = 1024;
 
 /// An event from the client.
@@ -39,7 +39,7 @@ pub enum Event {
     Finished(StreamId),
     /// The client reset a stream, in both directions.
     Reset(StreamId),
-    /// The client expects an answer with the same number.
+    /// The client expects a response with the same number.
     Ping(u32),
     /// The client will open no more streams.
     GoAway,
@@ -49,7 +49,7 @@ pub enum Event {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The client uses another version of SPDY.
-    #[error("SPDY version {0} is not spoken here, only 3.1")]
+    #[error("SPDY version {0} is not supported, only 3.1")]
     Version(u16),
     /// A control frame or its headers are too large.
     #[error("a frame of type {kind} is too large")]
@@ -58,7 +58,7 @@ pub enum Error {
         kind: u16,
     },
     /// A frame is too short for its type, or its headers cannot be decompressed.
-    #[error("a frame of type {kind} is broken")]
+    #[error("a frame of type {kind} is malformed")]
     Broken {
         /// The type of the frame.
         kind: u16,

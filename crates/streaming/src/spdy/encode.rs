@@ -4,17 +4,17 @@ use flate2::{Compress, Compression, FlushCompress};
 
 use super::{CONTROL, FLAG_FIN, HEAD_BYTES, StreamId, VERSION, dictionary::dictionary, kind};
 
-/// Most bytes of one data frame; the length field has 24 bits, but clients keep whole frames in
-/// memory.
+/// Maximum size in bytes of one data frame; the length field has 24 bits, but clients keep whole
+/// frames in memory.
 const DATA_BYTES_MAX: usize = 64 << 10;
 
-/// Most bytes of a reply's headers: they are empty, so 32 would be enough.
+/// Maximum size in bytes of a reply's headers: they are empty, so 32 would be enough.
 const REPLY_BYTES_MAX: usize = 256;
 
 /// The reason for the reset of a stream or a connection (SPDY draft 3.1, 2.6.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reset {
-    /// The server refuses the request.
+    /// The server rejects the request.
     Refused = 3,
     /// The stream is no longer needed.
     Cancel = 5,
@@ -43,7 +43,7 @@ impl Encoder {
         let none = 0u32.to_be_bytes();
         let mut packed = Vec::with_capacity(REPLY_BYTES_MAX);
         let packing = self.headers.compress_vec(&none, &mut packed, FlushCompress::Sync);
-        debug_assert!(packing.is_ok(), "four bytes have room in {REPLY_BYTES_MAX}");
+        debug_assert!(packing.is_ok(), "four bytes fit in {REPLY_BYTES_MAX}");
         control(kind::SYN_REPLY, &[&stream.0.to_be_bytes(), &packed[..]].concat())
     }
 
@@ -68,7 +68,7 @@ impl Encoder {
         control(kind::RST_STREAM, &[stream.0.to_be_bytes(), why].concat())
     }
 
-    /// The answer to a ping, with the same number.
+    /// The response to a ping, with the same number.
     pub fn pong(&self, number: u32) -> Vec<u8> {
         control(kind::PING, &number.to_be_bytes())
     }

@@ -1,7 +1,7 @@
 //! SPDY/3.1 as Kubernetes uses it: many streams over one upgraded connection (chromium.org/spdy:
 //! "SPDY Protocol - Draft 3.1").
 //!
-//! In: bytes of the client ([`Decoder`]) and the server's answers ([`Encoder`]). Out: [`Event`]s,
+//! In: bytes of the client ([`Decoder`]) and the server's responses ([`Encoder`]). Out: [`Event`]s,
 //! and bytes to send. The two halves share no state, so that reading never waits for writing.
 //! Clients open all streams; a server only answers.
 //!

@@ -115,16 +115,16 @@ fn decoding_is_independent_of_chunk_boundaries() {
 #[test]
 fn protocol_violations_close_the_connection() {
     let empty = pack(&[0; 4]);
-    check(&hex("8002000100000000"), expect!["SPDY version 2 is not spoken here, only 3.1"]);
+    check(&hex("8002000100000000"), expect!["SPDY version 2 is not supported, only 3.1"]);
     check(&hex("80030001ffffffff"), expect!["a frame of type 1 is too large"]);
     check(&open(1, &pack(&vec![0; 100_000])), expect!["a frame of type 1 is too large"]);
-    check(&open(1, b"nonsense"), expect!["a frame of type 1 is broken"]);
-    check(&open(1, &pack(&[255; 8])), expect!["a frame of type 1 is broken"]);
-    check(&control(3, 0, &[0]), expect!["a frame of type 3 is broken"]);
+    check(&open(1, b"nonsense"), expect!["a frame of type 1 is malformed"]);
+    check(&open(1, &pack(&[255; 8])), expect!["a frame of type 1 is malformed"]);
+    check(&control(3, 0, &[0]), expect!["a frame of type 3 is malformed"]);
     check(&open(2, &empty), expect!["stream 2 cannot be opened"]);
     check(&open(0, &empty), expect!["stream 0 cannot be opened"]);
     let again = [open(1, &empty), hex(RECORDED[0])].concat();
-    check(&again, expect!["a frame of type 1 is broken"]);
+    check(&again, expect!["a frame of type 1 is malformed"]);
 }
 
 #[test]

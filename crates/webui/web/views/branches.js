@@ -35,17 +35,17 @@ export const branches = {
               when(branch.committedAt),
             )
           : null,
-        section('If it is merged', plan(report)),
+        section('Changes if merged', plan(report)),
       ];
     }
     return [
       title('Branches'),
-      h('p', { class: 'quiet' }, 'What each pushed branch would change when it is merged into what runs.'),
+      h('p', { class: 'quiet' }, 'The changes that each pushed branch would make if merged into the applied commit.'),
       table({
         caption: 'Branches',
         hidden: true,
-        columns: ['Branch', 'Plan', ['Newest commit', 'long'], 'Author', ['Committed', 'number']],
-        empty: 'There is no branch beside the one that the cluster follows.',
+        columns: ['Branch', 'Plan', ['Latest commit', 'long'], 'Author', ['Committed', 'number']],
+        empty: 'No branches other than the tracked branch.',
         rows: list.map((one) => ({
           key: one.name,
           cells: [
@@ -63,7 +63,8 @@ export const branches = {
 
 /** The first line of the plan that the cluster wrote beside the branch. */
 function verdict(text) {
-  if (!text) return state('idle', 'Not planned yet');
+  if (!text) return state('idle', 'No plan yet');
   const [line] = text.split('\n');
-  return state(line.startsWith('Would be admitted') ? 'good' : 'bad', line);
+  // Plans stored by earlier releases say "admitted".
+  return state(/^Would be (accepted|admitted)/.test(line) ? 'good' : 'bad', line);
 }

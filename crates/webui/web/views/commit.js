@@ -20,7 +20,7 @@ export const commit = {
   async load({ parts: [source, id], data }) {
     const lines = await get(`mainstay/v1/commits${query({ source })}`);
     const line = lines.find(({ commit: one }) => one.startsWith(id));
-    if (!line) throw new Error(`The cluster has not seen a commit ${id} of the source ${source}.`);
+    if (!line) throw new Error(`Commit ${id} was not found in source ${source}.`);
     // What a commit changed never changes.
     const known = data?.difference;
     if (known && !known.error) return { line, difference: known };
@@ -42,12 +42,12 @@ export const commit = {
       ),
       h(
         'section',
-        { class: `card ${commitTone(line)}`, key: 'steps', 'aria-label': 'Steps' },
+        { class: `card ${commitTone(line)}`, key: 'steps', 'aria-label': 'Stages' },
         h(
           'div',
           { class: 'headline' },
           state(commitTone(line), line.failure ? 'Rolled back' : line.state),
-          line.running ? h('span', { class: 'tag' }, 'runs') : null,
+          line.running ? h('span', { class: 'tag' }, 'applied') : null,
         ),
         steps(line.steps),
         headline(line),
@@ -55,9 +55,9 @@ export const commit = {
       facts(line, source),
       line.problems.length ? section('Problems', problems(line.problems)) : null,
       line.warnings?.length ? section('Warnings', problems(line.warnings, 'Warnings')) : null,
-      line.failure ? section('Why it was rolled back', failure(withoutRepeats(line), source)) : null,
+      line.failure ? section('Rollback reason', failure(withoutRepeats(line), source)) : null,
       section(
-        'Difference',
+        'Diff',
         difference.error ? h('p', { class: 'empty' }, difference.error.message) : plan(difference),
       ),
     ];
@@ -127,7 +127,7 @@ function facts(line, source) {
     { class: 'facts', key: 'facts' },
     fact('Commit', h('code', line.commit)),
     fact('Author', line.author, line.email ? h('span', { class: 'quiet' }, ` ${line.email}`) : null),
-    fact('Signature', line.signedBy ?? 'not asked for'),
+    fact('Signature', line.signedBy ?? 'not required'),
     source === 'main' ? null : fact('Source', source),
     line.parents?.length
       ? fact(
@@ -140,10 +140,10 @@ function facts(line, source) {
 
 /** What became of the revert of a commit that failed; the commit's id follows. */
 const REVERTS = {
-  Due: 'Its revert is not pushed yet:',
-  Pushed: 'This commit reverts it:',
-  Proposed: 'The branch did not take the revert, which waits for a person:',
-  Overtaken: 'Another commit came first:',
+  Due: 'The revert has not been pushed yet:',
+  Pushed: 'Reverted by:',
+  Proposed: 'The branch rejected the revert, so it must be merged manually:',
+  Overtaken: 'Another commit was pushed before the revert:',
 };
 
 function failure({ problem, evidence, files, revert, commit: next, why }, source) {
@@ -164,7 +164,7 @@ function failure({ problem, evidence, files, revert, commit: next, why }, source
       : null,
     h(
       'p',
-      REVERTS[revert] ?? `Its revert is not pushed (${why}):`,
+      REVERTS[revert] ?? `The revert was not pushed (${why}):`,
       next ? [' ', commitLink(next, source), '.'] : null,
     ),
   ];

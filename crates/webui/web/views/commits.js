@@ -45,7 +45,7 @@ export function commitRows(lines, whole, source = 'main') {
     'Commit',
     'State',
     'Subject',
-    ...(whole ? ['Author', ['Changes', 'number'], ['Healthy after', 'number']] : []),
+    ...(whole ? ['Author', ['Changes', 'number'], ['Time to healthy', 'number']] : []),
     ['Seen', 'number'],
   ];
   const changes = ({ added, changed, pruned }) => `+${added} ~${changed} −${pruned}`;
@@ -53,7 +53,7 @@ export function commitRows(lines, whole, source = 'main') {
     caption: 'Commits',
     hidden: true,
     columns,
-    empty: 'No commit is like that.',
+    empty: 'No matching commits.',
     rows: lines.map((line) => ({
       key: line.commit,
       tone: line.running ? 'running' : null,
@@ -61,7 +61,7 @@ export function commitRows(lines, whole, source = 'main') {
         h('a', { class: 'id', href: hrefs.commit(line.commit, source) }, short(line.commit)),
         [
           state(commitTone(line), line.failure ? 'Rolled back' : line.state),
-          line.running ? h('span', { class: 'tag' }, 'runs') : null,
+          line.running ? h('span', { class: 'tag' }, 'applied') : null,
         ],
         h('span', { class: 'clip' }, line.subject),
         ...(whole

@@ -16,7 +16,7 @@ export const events = {
       .reverse();
     return [
       title('Events', search('Search events', open, redraw)),
-      eventRows(firstOf(open, found), 'Nothing happened lately.'),
+      eventRows(firstOf(open, found), 'No recent events.'),
     ];
   },
 };
@@ -26,7 +26,7 @@ export function eventRows(list, empty) {
   return table({
     caption: 'Events',
     hidden: true,
-    columns: ['Object', 'Reason', ['Message', 'long'], ['Count', 'number'], ['Last', 'number']],
+    columns: ['Object', 'Reason', ['Message', 'long'], ['Count', 'number'], ['Last seen', 'number']],
     empty,
     rows: list.map((event) => ({
       key: `${event.object} ${event.reason} ${event.message}`,

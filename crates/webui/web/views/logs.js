@@ -45,7 +45,7 @@ export const logs = {
     };
     return [
       title(
-        h('span', 'Logs of ', object.split('/')[1]),
+        h('span', 'Logs for ', object.split('/')[1]),
         containers.length > 1
           ? h(
               'label',
@@ -66,7 +66,7 @@ export const logs = {
             checked: previous,
             onchange: (event) => change('previous', event.target.checked ? 'yes' : ''),
           }),
-          'Before the last restart',
+          'Previous container',
         ),
       ),
       h('pre', {
@@ -100,7 +100,7 @@ async function follow(node, request, signal) {
   try {
     const answer = await send(`mainstay/v1/logs${query(request)}`, { signal });
     for await (const group of lines(answer)) add(group.join('\n'), 'text');
-    add('The log ends here.', 'end');
+    add('End of log.', 'end');
   } catch (error) {
     if (!signal.aborted) add(error.message, 'end');
   }

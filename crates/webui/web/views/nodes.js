@@ -17,10 +17,10 @@ function nodeState({ ready, schedulable, podsLeaveInSeconds, pressure = [] }) {
       state('bad', 'NotReady'),
       podsLeaveInSeconds === undefined
         ? null
-        : h('span', { class: 'quiet' }, ` pods leave in ${span(podsLeaveInSeconds * 1000)}`),
+        : h('span', { class: 'quiet' }, ` pods will be evicted in ${span(podsLeaveInSeconds * 1000)}`),
     ];
   if (pressure.length) return pressure.map((kind) => state('bad', kind));
-  return schedulable ? state('good', 'Ready') : state('held', 'NoNewPods');
+  return schedulable ? state('good', 'Ready') : state('held', 'SchedulingDisabled');
 }
 
 /** A table of nodes, with what their pods ask for. */
@@ -28,8 +28,8 @@ export function nodeTable(list) {
   return table({
     caption: 'Nodes',
     hidden: true,
-    columns: [['Node', 'whole'], 'State', ['Processor', 'amount'], ['Memory', 'amount'], ['Pods', 'amount']],
-    empty: 'No machine has joined yet.',
+    columns: [['Node', 'whole'], 'State', ['CPU', 'amount'], ['Memory', 'amount'], ['Pods', 'amount']],
+    empty: 'No nodes have joined yet.',
     rows: list.map((node) => ({
       key: node.name,
       cells: [h('a', { href: hrefs.node(node.name) }, node.name), nodeState(node), ...amounts(node)],
@@ -82,7 +82,7 @@ export const node = {
             data.taints.map((taint) => [h('code', taint), ' ']),
           )
         : null,
-      section('Room', h('div', { class: 'amounts' }, amounts(data)), h('p', `Free: ${free.join(', ')}.`)),
+      section('Capacity', h('div', { class: 'amounts' }, amounts(data)), h('p', `Free: ${free.join(', ')}.`)),
       section(
         'Pods',
         table({
@@ -91,11 +91,11 @@ export const node = {
           columns: [
             'Pod',
             'State',
-            ['Processor', 'number'],
+            ['CPU', 'number'],
             ['Memory', 'number'],
-            ['More would fit', 'number'],
+            ['Spare replicas', 'number'],
           ],
-          empty: 'No pod runs here.',
+          empty: 'No pods on this node.',
           rows: data.podLines.map((pod) => ({
             key: `${pod.namespace}/${pod.name}`,
             cells: [

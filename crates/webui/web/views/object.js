@@ -34,10 +34,10 @@ export const object = {
       ),
       message ? h('p', { class: 'message' }, message) : null,
       pods.length ? section('Pods', podRows(pods, key.namespace)) : null,
-      section('Why', steps(why)),
+      section('Diagnosis', steps(why)),
       section(
         'Events',
-        eventRows(events.filter((event) => about.has(event.object)).reverse(), 'Nothing happened lately.'),
+        eventRows(events.filter((event) => about.has(event.object)).reverse(), 'No recent events.'),
       ),
     ];
   },
@@ -84,7 +84,7 @@ function facts(line, file, own) {
 function doors(namespace, pod, look = null) {
   const mayOpen = mayDo({ resource: 'pods', subresource: 'exec', verb: 'create', namespace, name: pod });
   const door = (label, href) =>
-    h('a', { class: look, href, 'aria-label': look ? null : `${label} of ${pod}` }, label);
+    h('a', { class: look, href, 'aria-label': look ? null : `${label} for ${pod}` }, label);
   return [
     mayCall('get', 'logs') && door('Logs', hrefs.logs(`pod/${pod}`, namespace)),
     mayOpen && door('Terminal', hrefs.terminal(namespace, pod, '')),
@@ -106,7 +106,7 @@ function podRows(pods, namespace) {
       ],
     };
   };
-  const columns = ['Pod', 'State', 'Node', ['Restarts', 'number'], ['Why', 'long'], 'Look inside'];
+  const columns = ['Pod', 'State', 'Node', ['Restarts', 'number'], ['Reason', 'long'], 'Actions'];
   return table({ caption: 'Pods', hidden: true, columns, rows: pods.map(row) });
 }
 
@@ -121,5 +121,5 @@ function steps(why) {
     key: `${at} ${what}`,
     cells: [what, link(what, name), says],
   }));
-  return table({ caption: 'Why', hidden: true, columns: ['What', 'Name', ['State', 'long']], rows });
+  return table({ caption: 'Diagnosis', hidden: true, columns: ['Type', 'Name', ['State', 'long']], rows });
 }

@@ -53,7 +53,7 @@ export const overview = {
         h(
           'div',
           section('Nodes', nodeTable(status.nodes)),
-          commits.length ? section('Last commits', commitRows(commits.slice(0, COMMITS_MAX), false)) : null,
+          commits.length ? section('Recent commits', commitRows(commits.slice(0, COMMITS_MAX), false)) : null,
         ),
       ),
     ];
@@ -74,13 +74,13 @@ function notices({ unhealthy = [], freezes = [], sources, log }) {
   const silent = (log.members ?? []).filter(({ silentSeconds = 0 }) => silentSeconds >= 5);
   const lost = silent.map(({ address, silentSeconds }) => ({
     key: address,
-    text: `The server ${address} has not answered for ${span(silentSeconds * 1000)}.`,
+    text: `Server ${address} has been unreachable for ${span(silentSeconds * 1000)}.`,
   }));
   const impaired = (log.members ?? [])
     .filter((member) => member.impaired)
     .map(({ address }) => ({
       key: `impaired ${address}`,
-      text: `The server ${address} counts as lost: its disk is full, or its log is being repaired.`,
+      text: `Server ${address} is unavailable: its disk is full, or its Raft log is being repaired.`,
     }));
   const all = [
     down.map((line) =>
@@ -88,7 +88,7 @@ function notices({ unhealthy = [], freezes = [], sources, log }) {
         'div',
         { class: 'notice bad', key: `down ${line.kind} ${line.namespace}/${line.name}` },
         mark('bad'),
-        h('span', objectLink(line), ` is ${line.ready ? 'partly ' : ''}down: ${line.state}`),
+        h('span', objectLink(line), ` is ${line.ready ? 'partially ' : ''}down: ${line.state}`),
       ),
     ),
     freezes.map(({ name, until, reason, only = [] }) =>
@@ -112,7 +112,7 @@ function newest([line, ...older], status) {
   const running = [line, ...older].find((one) => one.running) ?? status.running;
   return h(
     'section',
-    { class: `card ${commitTone(line)}`, key: 'newest', 'aria-label': 'Newest commit' },
+    { class: `card ${commitTone(line)}`, key: 'newest', 'aria-label': 'Latest commit' },
     h(
       'div',
       { class: 'headline' },
@@ -134,7 +134,7 @@ function newest([line, ...older], status) {
       ? h(
           'p',
           { class: 'message' },
-          'The cluster runs ',
+          'Applied commit: ',
           commitLink(running.commit),
           ` “${running.subject}”.`,
         )
@@ -149,9 +149,9 @@ function first({ sources }) {
     { class: 'card idle', key: 'newest' },
     h(
       'p',
-      'No commit was admitted yet. Push manifests to ',
+      'No commit has been applied yet. Push manifests to ',
       h('code', main?.reference ?? 'main'),
-      main ? [' of ', h('code', main.url)] : null,
+      main ? [' in ', h('code', main.url)] : null,
       '.',
     ),
   );
@@ -168,14 +168,14 @@ function attention(troubles) {
   }));
   const more = troubles.length - rows.length;
   return section(
-    'Not healthy',
+    'Unhealthy',
     table({
-      caption: 'Objects that are not healthy',
+      caption: 'Unhealthy objects',
       hidden: true,
-      columns: ['Object', 'State', ['Why', 'long']],
+      columns: ['Object', 'State', ['Reason', 'long']],
       rows,
     }),
-    more > 0 ? h('p', h('a', { href: '#/workloads?only=troubles' }, `${count(more, 'other')}`)) : null,
+    more > 0 ? h('p', h('a', { href: '#/workloads?only=troubles' }, `${grouped(more)} more`)) : null,
   );
 }
 

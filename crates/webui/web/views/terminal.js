@@ -19,7 +19,7 @@ export const terminal = {
     return [
       title(
         h('span', pod, h('span', { class: 'quiet' }, ` ${container}`)),
-        h('span', { class: 'quiet' }, h('kbd', 'Shift'), ' ', h('kbd', 'Esc'), ' leaves the terminal'),
+        h('span', { class: 'quiet' }, h('kbd', 'Shift'), ' ', h('kbd', 'Esc'), ' moves focus out of the terminal'),
       ),
       h('div', {
         class: 'screen',

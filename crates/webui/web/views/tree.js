@@ -25,7 +25,7 @@ export const tree = {
       title('Tree', search('Search objects', open, redraw)),
       found.length
         ? null
-        : h('p', { class: 'empty' }, wanted ? 'No object is like that.' : 'No commit was admitted yet.'),
+        : h('p', { class: 'empty' }, wanted ? 'No matching objects.' : 'No commit has been applied yet.'),
       sources.map(([name, objects]) => source(name, objects, { isOpen, redraw })),
     ];
   },
@@ -60,7 +60,7 @@ function source(name, objects, options) {
       { class: 'facts' },
       known ? h('span', `${known.url} ${known.reference}`) : null,
       name === 'main' && running
-        ? h('span', 'runs ', commitLink(running.commit), ` “${running.subject}”`)
+        ? h('span', 'applied commit ', commitLink(running.commit), ` “${running.subject}”`)
         : null,
     ),
     files.map(([file, inside]) =>

@@ -32,15 +32,15 @@ export const workloads = {
               redraw();
             },
           }),
-          'Not healthy',
+          'Unhealthy only',
         ),
       ),
       h('p', { class: 'quiet', role: 'status' }, count(found.length, 'workload')),
       table({
         caption: 'Workloads',
         hidden: true,
-        columns: ['Name', 'Kind', ['Ready', 'number'], 'State', ['Why', 'long'], 'Commit'],
-        empty: onlyTroubles && !wanted ? 'Everything is healthy.' : 'No workload is like that.',
+        columns: ['Name', 'Kind', ['Ready', 'number'], 'State', ['Reason', 'long'], 'Commit'],
+        empty: onlyTroubles && !wanted ? 'Everything is healthy.' : 'No matching workloads.',
         rows: firstOf(open, worstFirst(found)).map((line) => ({
           key: `${line.kind} ${line.namespace ?? ''}/${line.name}`,
           cells: [

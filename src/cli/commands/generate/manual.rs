@@ -1,4 +1,4 @@
-//! The man pages: one for the program, and one for each subcommand.
+//! The man pages: one for the binary and one for each subcommand.
 
 use std::{collections::BTreeMap, io};
 
@@ -8,11 +8,14 @@ use roff::{Roff, bold, roman};
 
 use crate::cli::commands::generate::reference;
 
-/// The files and folders of the program, for the page of the program itself.
+/// The files and directories listed on the top-level man page.
 const FILES: [(&str, &str); 3] = [
-    ("/var/lib/mainstay/server", "The server's folder where systemd runs the server."),
-    ("/var/lib/mainstay/agent", "The agent's folder."),
-    ("~/.mainstay", "The folder of a cluster where neither --dir nor MAINSTAY_DIR names one."),
+    ("/var/lib/mainstay/server", "The server directory when the server runs under systemd."),
+    ("/var/lib/mainstay/agent", "The agent directory."),
+    (
+        "~/.mainstay",
+        "The default cluster directory, used when neither --dir nor MAINSTAY_DIR is set.",
+    ),
 ];
 
 /// The pages by the names of their files: `mainstay.1`, `mainstay-server-join.1`.
@@ -24,12 +27,12 @@ pub(super) fn pages(cli: &Command) -> io::Result<BTreeMap<String, Vec<u8>>> {
     add(&cli, &source, &mut pages)?;
     let mut more = Roff::new();
     more.control("SH", ["EXIT STATUS"]);
-    for (code, meaning) in reference::EXIT_CODES {
-        more.control("TP", []).text([bold(code.to_string())]).text([roman(meaning)]);
+    for (code, explain_error) in reference::EXIT_CODES {
+        more.control("TP", []).text([bold(code.to_string())]).text([roman(explain_error)]);
     }
     more.control("SH", ["FILES"]);
-    for (path, meaning) in FILES {
-        more.control("TP", []).text([bold(path)]).text([roman(meaning)]);
+    for (path, explain_error) in FILES {
+        more.control("TP", []).text([bold(path)]).text([roman(explain_error)]);
     }
     more.to_writer(pages.entry("mainstay.1".to_owned()).or_default())?;
     Ok(pages)

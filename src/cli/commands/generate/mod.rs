@@ -21,37 +21,37 @@ use crate::{
     },
 };
 
-/// Write reference pages, schemas, man pages and more from the program itself
+/// Generate reference pages, schemas, man pages and other files
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Pages or files to write
+    /// What to generate
     what: What,
-    /// Folder for files, such as schemas; pages go to stdout
+    /// Output directory for files such as schemas. Reference pages are written to stdout
     #[arg(long)]
     to: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum What {
-    /// JSON Schemas of the kinds, of configuration and status files, and of the output of -o json
+    /// JSON Schemas for the kinds, the configuration and status files, and the output of -o json
     Schemas,
-    /// The reference of metrics
+    /// Metrics reference
     Metrics,
-    /// The reference of the command line
+    /// Command-line reference
     Cli,
-    /// The table of supported kinds
+    /// Table of supported kinds
     Supported,
-    /// The reference of kinds, and of fields without effect
+    /// Reference of kinds and ignored fields
     Kinds,
-    /// The reference of configuration files
+    /// Configuration file reference
     Configuration,
-    /// server.yaml and agent.yaml with each field as a comment
+    /// server.yaml and agent.yaml with every field commented out
     ConfigurationFiles,
-    /// Man pages of the program and of each verb
+    /// Man pages for mainstay and each subcommand
     Man,
     /// Completions for bash, zsh and fish
     Completions,
-    /// The CustomResourceDefinitions of the built-in Gateway API, for tools that look for them
+    /// CustomResourceDefinitions for the built-in Gateway API, for tools that expect them
     GatewayCrds,
 }
 
@@ -81,7 +81,7 @@ fn gateway_crds() -> Result<String, Error> {
     documents.collect::<Result<_, _>>().map_err(|e| Error::ours(e.to_string()))
 }
 
-/// Writes files, by name, into the folder of `--to` or else into `usual`.
+/// Writes files, by name, to the `--to` directory, or to `usual` by default.
 fn write(
     command: &Command,
     usual: &str,
@@ -96,8 +96,7 @@ fn write(
     Ok(())
 }
 
-/// The scripts by which shells complete subcommands and options, by the names that the shells look
-/// for.
+/// The shell completion scripts, by the file names that the shells expect.
 fn completions(cli: &clap::Command) -> impl Iterator<Item = (String, Vec<u8>)> {
     [Shell::Bash, Shell::Zsh, Shell::Fish].into_iter().map(|shell| {
         let (mut cli, mut script) = (cli.clone(), Vec::new());
@@ -111,8 +110,8 @@ pub(crate) fn pretty(schema: &Value) -> String {
     format!("{schema:#}\n")
 }
 
-/// All schemas by file name: the kinds, the files of the status branch, the answers of subcommands,
-/// and the configuration files.
+/// All schemas by file name: the kinds, the files of the status branch, subcommand output, and the
+/// configuration files.
 pub(crate) fn schemas() -> BTreeMap<String, Value> {
     let mut all = kinds::schemas();
     let own = [
@@ -154,7 +153,7 @@ pub(crate) fn supported() -> String {
     let mut table = String::from("| Kind | API | Comes from |\n|---|---|---|\n");
     for info in kinds::registry() {
         let from = match (info.inert, info.runtime) {
-            (true, _) => "API only, its controller is not there yet",
+            (true, _) => "API only, controller not implemented yet",
             (false, true) => "the cluster",
             (false, false) => "Git",
         };

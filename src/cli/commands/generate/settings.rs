@@ -12,19 +12,13 @@ use crate::{
 /// Columns of a line of prose.
 const COLUMNS: usize = 78;
 
-const SERVER_HEAD: &str = "\
-The configuration of a server. A field counts as soon as the # before its name is gone; until then \
-it has the value that stands there.
+const SERVER_HEAD: &str = "Server configuration. To set a field, remove the # before its name. Commented-out fields show their default \
+     values.\n\n`mainstay bootstrap`, `mainstay init` and `mainstay server join` read this file when it is passed \
+     with --config. The server stores a copy in its own directory and uses that copy from the next start.";
 
-`mainstay bootstrap`, `mainstay init` and `mainstay server join` read this file when --config names \
-it. The server then has a copy in its own folder: that copy counts from its next start on.";
-
-const AGENT_HEAD: &str = "\
-The configuration of a node. A field counts as soon as the # before its name is gone; until then it \
-has the value that stands there.
-
-`mainstay agent join` reads this file when --config names it. The agent then has a copy in its own \
-folder: that copy counts from its next start on.";
+const AGENT_HEAD: &str = "Node configuration. To set a field, remove the # before its name. Commented-out fields show their default \
+     values.\n\n`mainstay agent join` reads this file when it is passed with --config. The agent stores a copy in \
+     its own directory and uses that copy from the next start.";
 
 /// The files by name.
 pub(super) fn files() -> [(&'static str, String); 2] {
@@ -43,13 +37,13 @@ fn file<T: JsonSchema + Serialize + Default>(head: &str) -> String {
     text
 }
 
-/// The fields of an object, each with its meaning above. The fields of something that is absent by
-/// default are prose: a value among them would change what the file means.
+/// The fields of an object, each preceded by its description. The fields of an object that is unset
+/// by default are written as prose, because a value there would change the meaning of the file.
 fn section(root: &Value, fields_here: Vec<Field<'_>>, indent: &str, text: &mut String) {
     for field in fields_here {
-        let Field { name, default, meaning, inner, is_list } = field;
+        let Field { name, default, explain_error, inner, is_list } = field;
         text.push('\n');
-        prose(&meaning, indent, text);
+        prose(&explain_error, indent, text);
         let below = inner.map(|inner| fields(root, inner, default.filter(|d| d.is_object())));
         match (default, below) {
             (Some(Value::Object(_)), Some(below)) => {
@@ -58,7 +52,7 @@ fn section(root: &Value, fields_here: Vec<Field<'_>>, indent: &str, text: &mut S
             }
             (default, below) => {
                 if let Some(below) = below {
-                    let has = if is_list { "Each item has:" } else { "It has:" };
+                    let has = if is_list { "Fields of each item:" } else { "Fields:" };
                     prose(has, indent, text);
                     items(root, below, &format!("{indent}#   "), text);
                 }
@@ -70,10 +64,10 @@ fn section(root: &Value, fields_here: Vec<Field<'_>>, indent: &str, text: &mut S
     }
 }
 
-/// A line for each field of an item, and of what the item holds.
+/// A line for each field of an item, including nested fields.
 fn items(root: &Value, fields_here: Vec<Field<'_>>, before: &str, text: &mut String) {
     for field in fields_here {
-        wrapped(&format!("{}: {}", field.name, field.meaning), before, "  ", text);
+        wrapped(&format!("{}: {}", field.name, field.explain_error), before, "  ", text);
         if let Some(inner) = field.inner {
             items(root, fields(root, inner, None), &format!("{before}  "), text);
         }
@@ -90,8 +84,8 @@ fn prose(paragraphs: &str, indent: &str, text: &mut String) {
     }
 }
 
-/// A paragraph in lines that fit. Each line begins with `before`, and each but the first with
-/// `hanging` behind that.
+/// Wraps a paragraph. Each line starts with `before`, followed by `hanging` on all lines but the
+/// first.
 fn wrapped(paragraph: &str, before: &str, hanging: &str, text: &mut String) {
     let mut line = before.to_owned();
     let mut is_empty = true;
@@ -115,7 +109,7 @@ mod tests {
     use super::*;
     use crate::config::read_yaml;
 
-    /// The file without the marks before the names of fields.
+    /// The file with its fields uncommented.
     fn uncommented(text: &str) -> String {
         let line = |line: &str| {
             let (indent, rest) = line.split_at(line.len() - line.trim_start().len());
@@ -134,8 +128,8 @@ mod tests {
         serde_json::to_value(config).unwrap()
     }
 
-    /// What must not happen: a file that nobody changed changes the cluster, or names a default
-    /// that is not the default.
+    /// An unedited file must not change the cluster, and the defaults that it shows must be the
+    /// real ones.
     #[test]
     fn generated_config_files_document_and_equal_the_defaults() {
         let [(_, server), (_, agent)] = files();

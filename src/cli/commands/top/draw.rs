@@ -13,7 +13,7 @@ use super::{
     screen::{Screen, Text},
 };
 
-/// Most columns of a cell that is not the last of its line.
+/// Maximum width of a cell, except the last in its row.
 const CELL_COLUMNS_MAX: usize = 40;
 
 /// Draws all of the screen into `area`.
@@ -24,7 +24,7 @@ pub(super) fn draw(screen: &Screen, area: Rect, buffer: &mut Buffer) {
     });
     let [head, tabs, body, foot] = Layout::vertical(heights).areas(area);
     match &screen.trouble {
-        Some(trouble) => TextLine::from(format!("no answer: {trouble}")).red().bold(),
+        Some(trouble) => TextLine::from(format!("no response: {trouble}")).red().bold(),
         None => TextLine::from(headline(&screen.status)).bold(),
     }
     .render(head, buffer);
@@ -58,7 +58,7 @@ fn lists(screen: &Screen) -> TextLine<'_> {
 fn keys(screen: &Screen) -> &'static str {
     match (&screen.text, screen.typing) {
         (Some(_), _) => "arrows scroll  G end  Esc back",
-        (None, true) => "Enter keep the filter  Esc remove it",
+        (None, true) => "Enter apply filter  Esc clear filter",
         (None, false) => "Enter why  l log  / filter  s sort  Tab next list  q quit",
     }
 }
@@ -96,7 +96,7 @@ fn draw_text(text: &Text, area: Rect, buffer: &mut Buffer) {
     let height = usize::from(area.height);
     let end = text.lines.len().saturating_sub(text.below).max(height.min(text.lines.len()));
     let first = end.saturating_sub(height);
-    // A line that is wider than the terminal goes on in the next row.
+    // A line wider than the terminal wraps to the next row.
     let rows = text.lines[first..end].iter().flat_map(|line| folded(line, area.width));
     let rows: Vec<TextLine<'_>> = rows.map(TextLine::from).collect();
     let hidden = rows.len().saturating_sub(height);

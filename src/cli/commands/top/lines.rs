@@ -20,7 +20,7 @@ const WORKLOADS: [&str; 8] = [
     "StatefulSet",
 ];
 
-/// The columns of pods that are shown, by the names that kubectl knows too.
+/// The pod columns to show, by their kubectl names.
 const OF_PODS: [&str; 6] = ["Name", "Ready", "Status", "Restarts", "Age", "Node"];
 
 /// What is listed.
@@ -60,7 +60,7 @@ impl List {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Line {
     pub(super) cells: Vec<String>,
-    /// Whether nothing is wrong and nothing is under way.
+    /// Whether the subject is healthy and nothing is in progress.
     pub(super) settled: bool,
     pub(super) subject: Subject,
 }
@@ -68,7 +68,7 @@ pub(super) struct Line {
 /// What a line is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
-    /// A commit, with what there is to say about it.
+    /// A commit, with its details.
     Commit { id: String, details: Vec<String> },
     /// An object, as `mainstay why` takes it: `deployment/web`.
     Object { name: String, namespace: String },
@@ -86,7 +86,7 @@ impl Subject {
         Self::Object { name, namespace: namespace.to_owned() }
     }
 
-    /// Whether both are about the same thing, whatever there is to say about it.
+    /// Whether both refer to the same subject, ignoring details.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Commit { id, .. }, Self::Commit { id: other, .. }) => id == other,
@@ -190,10 +190,10 @@ pub(super) fn of_pods(table: &PodTable) -> Vec<Line> {
 pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Line> {
     let line = |node: &crate::report::NodeSummary| {
         let state = match (node.ready, node.schedulable, node.pods_leave_in_seconds) {
-            (false, _, Some(seconds)) => format!("NotReady, pods leave in {seconds} s"),
+            (false, _, Some(seconds)) => format!("NotReady, eviction in {seconds} s"),
             (false, _, None) => "NotReady".to_owned(),
             (true, true, _) => "Ready".to_owned(),
-            (true, false, _) => "Ready, takes no pods".to_owned(),
+            (true, false, _) => "Ready, unschedulable".to_owned(),
         };
         let state = [&[state], &node.pressure[..]].concat().join(", ");
         let of = |text: fn(i64) -> String, part, whole| format!("{}/{}", text(part), text(whole));
@@ -227,7 +227,7 @@ pub(super) fn headline(status: &ClusterStatus) -> String {
 
 fn commit_line(status: &ClusterStatus) -> String {
     let (Some(commit), Some(state)) = (&status.commit, status.state) else {
-        return "no commit was admitted yet".to_owned();
+        return "no commit has been applied yet".to_owned();
     };
     let mut text = format!("{} {}", commit.get(..7).unwrap_or(commit), state_word(state));
     if !status.message.is_empty() {

@@ -1,8 +1,8 @@
-//! `mainstay top`: the cluster in a terminal, live.
+//! `mainstay top`: a live view of the cluster in a terminal.
 //!
-//! In: keys, and the cluster's answers to the requests of the other subcommands; the event stream
-//! `/mainstay/v1/changes` says when to ask again, so that a quiet cluster costs nothing. Out: the
-//! screen. One loop waits for an [`Event`] and draws; [`lines`], [`screen`] and [`draw`] are pure.
+//! Reads key presses and makes the same requests as the other subcommands. The event stream
+//! `/mainstay/v1/changes` signals when to refresh, so an idle cluster costs nothing. One loop waits
+//! for an [`Event`] and draws the screen; [`lines`], [`screen`] and [`draw`] are pure.
 
 mod draw;
 mod lines;
@@ -33,7 +33,7 @@ use crate::{
     report::{ClusterStatus, WhyStep},
 };
 
-/// Time between two attempts to reach a cluster that does not answer.
+/// Interval between attempts to reach an unresponsive cluster.
 const RETRY_EVERY: Duration = Duration::from_secs(2);
 
 /// Lines of a log that are shown at first.
@@ -59,24 +59,24 @@ struct Answer {
 /// What the loop waits for.
 enum Event {
     Key(KeyEvent),
-    /// The terminal has another size.
+    /// The terminal was resized.
     Size,
     /// Something changed in the cluster.
     Change,
     Answer(Result<Box<Answer>, Error>),
     /// More lines of the text.
     Text(Vec<String>),
-    /// Another program ends this one, or nobody types any more.
+    /// The process was signaled to terminate, or input was closed.
     End,
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
-        return Err(Error::yours("`mainstay top` needs a terminal")
-            .hint("`mainstay status -o json` and `mainstay tree -o json` are for programs"));
+        return Err(Error::yours("`mainstay top` requires a terminal")
+            .hint("in scripts, use `mainstay status -o json` or `mainstay tree -o json`"));
     }
     let client = Arc::new(command.access.client()?);
-    // A cluster that does not answer is reported before the screen changes.
+    // An unreachable cluster is reported before the screen changes.
     client.find_servers().await?;
     let (events, inbox) = mpsc::channel(EVENTS_MAX);
     let stop = machine::terminated().map_err(|e| Error::ours(e.to_string()))?;
@@ -86,14 +86,15 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         last.send(Event::End).await.ok()
     });
     // This also restores the terminal after a panic.
-    let terminal = ratatui::try_init().map_err(|e| Error::ours(format!("the terminal: {e}")))?;
+    let terminal = ratatui::try_init()
+        .map_err(|e| Error::ours(format!("cannot initialize the terminal: {e}")))?;
     let keys = events.clone();
     std::thread::spawn(move || read_keys(&keys));
     tokio::spawn(follow_changes(client.clone(), events.clone()));
-    let desk = Desk { client, events, loading: false, stale: false, filler: None };
+    let desk = TaskRunner { client, events, loading: false, stale: false, filler: None };
     let ended = desk.work(terminal, inbox).await;
     ratatui::restore();
-    ended.map_err(|e| Error::ours(format!("the terminal: {e}")))
+    ended.map_err(|e| Error::ours(format!("terminal error: {e}")))
 }
 
 /// Sends the keys, on a thread of its own, because reading them blocks.
@@ -120,7 +121,7 @@ async fn follow_changes(client: Arc<Client>, events: Sender<Event>) {
         retry.tick().await;
         if let Ok(response) = client.open(Method::GET, "/mainstay/v1/changes").await {
             let mut body = response.into_body();
-            // A comment, which comes every half minute, renews the ages of pods.
+            // A comment, sent every 30 seconds, refreshes the pod ages.
             while let Some(Ok(_)) = body.frame().await {
                 if events.send(Event::Change).await.is_err() {
                     return;
@@ -133,11 +134,11 @@ async fn follow_changes(client: Arc<Client>, events: Sender<Event>) {
     }
 }
 
-/// What works for the screen.
-struct Desk {
+/// Runs the background tasks for the screen.
+struct TaskRunner {
     client: Arc<Client>,
     events: Sender<Event>,
-    /// Whether the cluster was asked and has not answered yet.
+    /// Whether a request to the cluster is in flight.
     loading: bool,
     /// Whether something changed since then.
     stale: bool,
@@ -145,7 +146,7 @@ struct Desk {
     filler: Option<JoinHandle<()>>,
 }
 
-impl Desk {
+impl TaskRunner {
     async fn work(
         mut self,
         mut terminal: DefaultTerminal,
@@ -162,7 +163,7 @@ impl Desk {
         }
     }
 
-    /// Takes an event; returns whether it is the last.
+    /// Handles an event; returns whether it is the last.
     fn take(&mut self, event: Event, screen: &mut Screen) -> bool {
         match event {
             Event::Key(key) => return self.act(screen.press(key), screen.list),
@@ -200,7 +201,7 @@ impl Desk {
         false
     }
 
-    /// Asks the cluster, once at a time.
+    /// Queries the cluster, one request at a time.
     fn load(&mut self, list: List) {
         if self.loading {
             self.stale = true;
@@ -272,7 +273,7 @@ async fn follow_log(client: Arc<Client>, object: String, namespace: String, even
         }
     }
     // The log ended; the loop may have ended too.
-    events.send(Event::Text(vec!["(the log ends here)".to_owned()])).await.ok();
+    events.send(Event::Text(vec!["(end of log)".to_owned()])).await.ok();
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What is on the screen, and what keys do to it: pure.
+//! The screen state and its key handling: pure.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
@@ -8,7 +8,7 @@ use crate::report::ClusterStatus;
 /// Lines that PageUp and PageDown move.
 const PAGE_LINES: usize = 10;
 
-/// Most lines of a log that are kept.
+/// Maximum log lines kept.
 const LOG_LINES_MAX: usize = 5000;
 
 /// The state of the screen.
@@ -24,30 +24,30 @@ pub(super) struct Screen {
     pub(super) filter: String,
     /// Whether keys go into the filter.
     pub(super) typing: bool,
-    /// The column by which the lines are sorted, and whether the last comes first.
+    /// The sort column, and whether the order is descending.
     pub(super) sort: Option<(usize, bool)>,
-    /// The text in front of the list.
+    /// The text shown on top of the list.
     pub(super) text: Option<Text>,
-    /// Why the cluster does not answer.
+    /// Why the cluster is not responding.
     pub(super) trouble: Option<String>,
 }
 
-/// A text about one line of a list: its log, or why it is as it is.
+/// Details for one line of a list: its log, or an explanation of its state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Text {
     pub(super) title: String,
     pub(super) lines: Vec<String>,
-    /// How many lines are below the visible ones; a log at its end follows it.
+    /// How many lines are below the visible ones; a log scrolled to the end follows new lines.
     pub(super) below: usize,
 }
 
-/// What a key asks for besides a change of the screen.
+/// The side effect of a key press, besides changing the screen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     Nothing,
-    /// Ask for the lines of another list.
+    /// Request the lines of another list.
     Load,
-    /// Ask why an object is as it is.
+    /// Request an explanation of an object's state.
     Why {
         object: String,
         namespace: String,
@@ -57,7 +57,7 @@ pub(super) enum Effect {
         object: String,
         namespace: String,
     },
-    /// Stop what fills the text.
+    /// Stop the task that fills the text.
     Close,
     End,
 }
@@ -79,11 +79,11 @@ impl Screen {
         lines
     }
 
-    /// Takes new lines; the same thing stays selected.
+    /// Replaces the lines, keeping the same subject selected.
     pub(super) fn update(&mut self, status: ClusterStatus, list: List, lines: Vec<Line>) {
         (self.status, self.trouble) = (status, None);
         if list != self.list {
-            // An answer from before the user chose another list.
+            // A response from before the user switched lists.
             return;
         }
         let before = self.visible().get(self.selected).map(|line| line.subject.clone());
@@ -98,14 +98,14 @@ impl Screen {
     pub(super) fn append(&mut self, lines: Vec<String>) {
         let Some(text) = &mut self.text else { return };
         if text.below > 0 {
-            // Who reads an earlier part goes on reading it.
+            // Keep the scroll position when the user has scrolled up.
             text.below += lines.len();
         }
         text.lines.extend(lines);
         text.lines.drain(..text.lines.len().saturating_sub(LOG_LINES_MAX));
     }
 
-    /// Takes a key.
+    /// Handles a key press.
     pub(super) fn press(&mut self, key: KeyEvent) -> Effect {
         match key.code {
             KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => Effect::End,
@@ -181,7 +181,7 @@ impl Screen {
         Effect::Load
     }
 
-    /// Each column forwards, then backwards, then the order of the cluster.
+    /// Each column ascending, then descending, and finally the cluster's order.
     fn next_sort(&self) -> Option<(usize, bool)> {
         match self.sort {
             None => Some((0, false)),
@@ -211,7 +211,7 @@ impl Screen {
         let subject = self.visible().get(self.selected).map(|line| line.subject.clone());
         match subject {
             Some(Subject::Object { name: object, namespace }) if self.list != List::Nodes => {
-                self.open(format!("log of {object}"), Vec::new());
+                self.open(format!("logs of {object}"), Vec::new());
                 Effect::Log { object, namespace }
             }
             _ => Effect::Nothing,

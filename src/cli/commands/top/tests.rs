@@ -116,7 +116,7 @@ fn each_list_fits_its_terminal() {
         Enter why  l log  / filter  s sort  Tab next list  q quit
     "#]],
     );
-    // What must not happen: a panic in a terminal that is too small.
+    // A terminal that is too small must not cause a panic.
     for size in [(1, 1), (3, 2), (10, 4)] {
         let mut buffer = Buffer::empty(Rect::new(0, 0, size.0, size.1));
         draw(&screen(List::Pods), buffer.area, &mut buffer);
@@ -182,13 +182,13 @@ fn log_view_follows_the_tail_unless_scrolled_up() {
         20,
         6,
         expect![[r#"
-        9f8e7d6 Healthy
-        log of pod/web-1-0
-        7
-        8
-        9
-        arrows scroll  G end
-    "#]],
+            9f8e7d6 Healthy
+            logs of pod/web-1-0
+            7
+            8
+            9
+            arrows scroll  G end
+        "#]],
     );
     press(&mut pods, "k");
     pods.append(lines(10..12));
@@ -197,13 +197,13 @@ fn log_view_follows_the_tail_unless_scrolled_up() {
         20,
         6,
         expect![[r#"
-        9f8e7d6 Healthy
-        log of pod/web-1-0
-        6
-        7
-        8
-        arrows scroll  G end
-    "#]],
+            9f8e7d6 Healthy
+            logs of pod/web-1-0
+            6
+            7
+            8
+            arrows scroll  G end
+        "#]],
     );
     press(&mut pods, "G");
     check(
@@ -211,13 +211,13 @@ fn log_view_follows_the_tail_unless_scrolled_up() {
         20,
         6,
         expect![[r#"
-        9f8e7d6 Healthy
-        log of pod/web-1-0
-        9
-        10
-        11
-        arrows scroll  G end
-    "#]],
+            9f8e7d6 Healthy
+            logs of pod/web-1-0
+            9
+            10
+            11
+            arrows scroll  G end
+        "#]],
     );
     pods.append(vec!["a line that is wider than this".to_owned()]);
     check(
@@ -225,12 +225,12 @@ fn log_view_follows_the_tail_unless_scrolled_up() {
         20,
         6,
         expect![[r#"
-        9f8e7d6 Healthy
-        log of pod/web-1-0
-        11
-        a line that is wider
-         than this
-        arrows scroll  G end
-    "#]],
+            9f8e7d6 Healthy
+            logs of pod/web-1-0
+            11
+            a line that is wider
+             than this
+            arrows scroll  G end
+        "#]],
     );
 }

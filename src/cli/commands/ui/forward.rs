@@ -1,4 +1,4 @@
-//! Sends the requests of the page to the servers of the cluster, as the user.
+//! Forwards the web UI's requests to the cluster's servers, as the user.
 
 use axum::{
     body::{Body, to_bytes},
@@ -14,11 +14,11 @@ use crate::{
     cli::{Error, Kind, client::Client},
 };
 
-/// The paths that the page needs. A pod's own page would have all rights of the cluster's page
-/// here, so `proxy` is missing.
+/// The paths that the web UI needs. `proxy` is excluded, because a page served by a pod would get
+/// all the permissions of the web UI.
 const PATHS: [&str; 5] = ["/ui", "/mainstay", "/api", "/apis", "/version"];
 
-/// Headers that are between the browser and this program.
+/// Headers that apply only between the browser and this process.
 const OWN: [HeaderName; 12] = [
     header::AUTHORIZATION,
     header::CONNECTION,
@@ -34,31 +34,30 @@ const OWN: [HeaderName; 12] = [
     HeaderName::from_static("proxy-authorization"),
 ];
 
-/// The servers of a cluster, which get the requests of the page as the user's.
+/// The servers of a cluster, which receive the web UI's requests with the user's credentials.
 pub(super) struct Servers(Client);
 
 impl Servers {
-    /// Asks the server of the client for the others.
+    /// Discovers the other servers through the client's server.
     pub(super) async fn of(client: Client) -> Result<Self, Error> {
         match client.find_servers().await {
-            // The user may not see the servers, and has to do with one.
+            // A user who is not allowed to list the servers uses only one.
             Err(error) if error.kind != Kind::Usage => Err(error),
             _ => Ok(Self(client)),
         }
     }
 
-    /// Answers a request of the page, from the first server that can be reached.
+    /// Forwards a web UI request to the first reachable server.
     pub(super) async fn answer(&self, mut request: Request) -> Response {
         if !is_of_page(request.method(), request.uri().path()) {
-            let text = "`mainstay ui` serves the cluster's page and API; to open the page of a pod, \
-                        use kubectl port-forward\n";
+            let text = "`mainstay ui` serves only the cluster's web UI and API; to reach a pod, use kubectl port-forward\n";
             return (StatusCode::FORBIDDEN, text).into_response();
         }
         let browser = hyper::upgrade::on(&mut request);
         let protocol = request.headers().get(header::UPGRADE).cloned();
         let (mut parts, body) = request.into_parts();
         let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
-            let text = format!("the request has more than {BODY_BYTES_MAX} bytes\n");
+            let text = format!("the request body exceeds {BODY_BYTES_MAX} bytes\n");
             return (StatusCode::PAYLOAD_TOO_LARGE, text).into_response();
         };
         remove_own(&mut parts.headers);
@@ -73,7 +72,7 @@ impl Servers {
     }
 }
 
-/// Whether the page needs a path.
+/// Whether the web UI needs a path.
 fn is_of_page(method: &Method, path: &str) -> bool {
     let below = |top: &&str| {
         path.strip_prefix(*top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -88,14 +87,14 @@ fn remove_own(headers: &mut HeaderMap) {
     }
 }
 
-/// The answer for the browser. After a switch of protocols, the two connections are joined.
+/// The response for the browser. After a protocol upgrade, the two connections are joined.
 fn joined(mut answer: Response<hyper::body::Incoming>, browser: OnUpgrade) -> Response {
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
         let server = hyper::upgrade::on(&mut answer);
         tokio::spawn(async move {
             let Ok((browser, server)) = tokio::try_join!(browser, server) else { return };
             let (mut browser, mut server) = (TokioIo::new(browser), TokioIo::new(server));
-            // An error is the end of one side, and ends the other.
+            // An error means that one side closed, which closes the other.
             tokio::io::copy_bidirectional(&mut browser, &mut server).await.ok();
         });
         return answer.map(|_| Body::empty());

@@ -1,15 +1,15 @@
-//! Who may use the address of `mainstay ui`: pure.
+//! Access control for the address of `mainstay ui`: pure.
 //!
-//! The address is open to every program of the machine, and every page in the browser can send
-//! requests to it. Behind it are the rights of one user.
+//! Every process on the host can connect to the address, and every page in the browser can send
+//! requests to it. It grants the permissions of one user.
 
 use hyper::{HeaderMap, Uri, header};
 
 /// The guard of one address.
 #[derive(Debug)]
 pub(super) struct Guard {
-    /// The name of the address, `x.localhost`. A browser sends its cookies to all ports of a host,
-    /// also to those of other users; nobody else has this name.
+    /// The hostname, `x.localhost`. A browser sends cookies to all ports of a host, including those
+    /// of other users, so this name is unique to this process.
     pub(super) name: String,
     pub(super) port: u16,
     /// The secret of the address, which becomes a cookie.
@@ -19,11 +19,11 @@ pub(super) struct Guard {
 /// What happens with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It goes on to a server.
+    /// Forward it to a server.
     Forward,
-    /// It has the secret in its address: the browser gets the cookie and the page.
+    /// Its URL contains the secret: the browser gets the cookie and the page.
     Enter,
-    /// It is refused, with this reason.
+    /// Deny it, with this reason.
     Refuse(&'static str),
 }
 
@@ -45,11 +45,11 @@ impl Guard {
     /// Decides on a request.
     pub(super) fn validate(&self, uri: &Uri, headers: &HeaderMap) -> Verdict {
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-        // Another name that leads to this machine would make the page of that name the owner of
-        // these answers (DNS rebinding).
+        // Another name that resolves to this host would let that name's page read these responses
+        // (DNS rebinding).
         let hosts = [&self.name, "127.0.0.1", "localhost"];
         if !hosts.iter().any(|name| host == Some(&*format!("{name}:{}", self.port))) {
-            return Verdict::Refuse("this is not the address that `mainstay ui` printed");
+            return Verdict::Refuse("unexpected host; use the URL that `mainstay ui` printed");
         }
         let query = uri.query().unwrap_or_default().split('&');
         let mut keys = query.filter_map(|pair| pair.strip_prefix("key="));
@@ -57,11 +57,11 @@ impl Guard {
             return Verdict::Enter;
         }
         if crate::apiserver::is_foreign(headers, host) {
-            return Verdict::Refuse("the page of another site asked for this");
+            return Verdict::Refuse("cross-site requests are not allowed");
         }
         match self.has_cookie(headers) {
             true => Verdict::Forward,
-            false => Verdict::Refuse("open the address that `mainstay ui` printed, with its key"),
+            false => Verdict::Refuse("open the URL that `mainstay ui` printed, including its key"),
         }
     }
 

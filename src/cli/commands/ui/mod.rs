@@ -1,8 +1,8 @@
-//! `mainstay ui`: the web page of the cluster, as the user of this folder.
+//! `mainstay ui`: serves the cluster's web UI as the user of this directory.
 //!
-//! In: requests of a browser on this machine. Out: the answers of the cluster's servers, which get
-//! the user's certificate; the browser needs none. [`guard`] decides who gets in, and [`forward`]
-//! asks the servers. Never here: content of the page.
+//! Forwards requests from a local browser to the cluster's servers with the user's certificate, so
+//! the browser needs none. [`guard`] controls access, and [`forward`] sends the requests. The
+//! content of the web UI is not defined here.
 
 mod forward;
 mod guard;
@@ -28,15 +28,15 @@ use self::{
 };
 use crate::cli::{Error, client::access::Access, daemon::machine, output};
 
-/// Open the cluster's web page in the browser
+/// Open the cluster's web UI in a browser
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     #[command(flatten)]
     access: Access,
-    /// Port on 127.0.0.1; a free one when absent
+    /// Port on 127.0.0.1. Defaults to a free port
     #[arg(long)]
     port: Option<u16>,
-    /// Only print the address
+    /// Print the URL without opening a browser
     #[arg(long)]
     no_browser: bool,
 }
@@ -48,7 +48,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
             "cannot listen on 127.0.0.1:{}: {e}",
             command.port.unwrap_or_default()
         ))
-        .hint("choose another --port, or leave it out")
+        .hint("choose a different --port, or omit it")
     };
     let listener =
         TcpListener::bind(("127.0.0.1", command.port.unwrap_or_default())).await.map_err(taken)?;
@@ -58,13 +58,15 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let guard = Guard { name, port, key: format!("{:032x}", rand::random::<u128>()) };
     let address = guard.address();
     output::write(format!("{address}\n").as_bytes())?;
-    output::say("the page is open as long as this runs; Ctrl-C ends it");
+    output::say("serving the web UI; press Ctrl-C to stop");
     let _opened = match command.no_browser || !has_display() {
         true => None,
-        false => browse(&address).map_err(|e| output::say(&format!("no browser: {e}"))).ok(),
+        false => {
+            browse(&address).map_err(|e| output::say(&format!("cannot open a browser: {e}"))).ok()
+        }
     };
     let serving = axum::serve(listener, router(guard, servers)).into_future();
-    // The end of this function removes the file of the browser.
+    // The file for the browser is removed when this function returns.
     tokio::select! {
         served = serving => served.map_err(|e| Error::ours(e.to_string())),
         () = stop.cancelled() => Ok(()),
@@ -92,8 +94,8 @@ async fn answer(State(state): State<Arc<(Guard, Servers)>>, request: Request) ->
     }
 }
 
-/// A document that leads to an address. After a redirect instead, a browser would still count the
-/// request as one of the page or program that it began with, and keep the cookie back.
+/// A document that navigates to a URL. After an HTTP redirect, a browser would still attribute the
+/// request to the page or application that initiated it, and withhold the cookie.
 fn leading_to(address: &str) -> String {
     let head = format!(r#"<meta http-equiv="refresh" content="0; url={address}">"#);
     format!("<!doctype html><title>mainstay</title>{head}<a href=\"{address}\">mainstay</a>\n")
@@ -104,8 +106,8 @@ fn has_display() -> bool {
     set("BROWSER") || set("DISPLAY") || set("WAYLAND_DISPLAY")
 }
 
-/// Opens the browser with a file that leads to the address: other users of the machine can read the
-/// arguments of a program, but not this file. The file is there as long as the value.
+/// Opens the browser with a file that navigates to the URL: other users on the host can read a
+/// process's arguments, but not this file. The file exists until the returned value is dropped.
 fn browse(address: &str) -> std::io::Result<NamedTempFile> {
     let mut file = tempfile::Builder::new().prefix("mainstay-").suffix(".html").tempfile()?;
     file.write_all(leading_to(address).as_bytes())?;

@@ -1,4 +1,4 @@
-//! The guards of the address, and what goes through it, on real sockets of this program alone.
+//! Tests access control and forwarding, on real sockets owned by this process.
 
 use std::time::Duration;
 
@@ -18,13 +18,13 @@ use tokio::{
 
 use super::*;
 use crate::{
-    cli::client::tests::Folder,
+    cli::client::tests::SourceDirectory,
     pki,
-    pki::{Answer, AskLimits},
+    pki::{Answer, RequestLimits},
     report::{ClusterStatus, LogFacts, Member},
 };
 
-/// Switches protocols, and sends back what comes.
+/// Upgrades the connection and echoes its input.
 async fn echo(mut request: Request) -> Response {
     assert!(!request.headers().contains_key(header::COOKIE), "the secret stays here");
     let upgrade = hyper::upgrade::on(&mut request);
@@ -49,21 +49,21 @@ fn server(name: &'static str, other: Option<&str>) -> Router {
         .fallback(async move || name)
 }
 
-/// The answer to a request with some headers.
+/// The response to a request with the given headers.
 async fn ask(port: u16, path: &str, headers: &[(&str, &str)]) -> Answer {
     let mut request = hyper::Request::get(path);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
     let limit = Duration::from_secs(30);
-    let limits = AskLimits { connect: limit, answer: limit, bytes: 1 << 20 };
+    let limits = RequestLimits { connect: limit, answer: limit, bytes: 1 << 20 };
     let request = request.body(Bytes::new()).unwrap();
     pki::ask(None, &format!("127.0.0.1:{port}"), request, limits).await.unwrap()
 }
 
 #[tokio::test]
 async fn ui_proxy_requires_its_cookie_and_fails_over_to_another_server() {
-    let folder = Folder::new();
+    let folder = SourceDirectory::new();
     let (second, _serving) = folder.serve(server("second", None)).await;
     let (first, serving) = folder.serve(server("first", Some(&second))).await;
     let servers = Servers::of(folder.client(&first)).await.unwrap();

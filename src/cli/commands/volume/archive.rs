@@ -1,4 +1,4 @@
-//! The archive of a claim as a file: private, whole or absent, and sealed on request.
+//! The archive file of a PVC: private, written atomically, and optionally encrypted.
 
 use std::{
     fs,
@@ -20,8 +20,8 @@ fn wrong(path: &Path, why: impl std::fmt::Display) -> Error {
     Error::yours(format!("{}: {why}", path.display()))
 }
 
-/// Writes a file that only its owner may read, sealed if there are recipients. The file gets its
-/// name when it is complete and on the disk.
+/// Writes a file that only its owner can read, encrypted if there are recipients. The file gets its
+/// final name once it is complete and synced to disk.
 pub(super) fn write(mut from: impl Read, to: &Path, recipients: &[String]) -> Result<(), Error> {
     let part = to.with_added_extension("part");
     // A file that exists would keep its mode.
@@ -44,21 +44,21 @@ pub(super) fn write(mut from: impl Read, to: &Path, recipients: &[String]) -> Re
     fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(|e| wrong(folder, e))
 }
 
-/// Opens an archive; a sealed one with the private key in the file `key`.
+/// Opens an archive, decrypting it if necessary with the private key in the file `key`.
 pub(super) fn open(path: &Path, key: Option<&Path>) -> Result<Box<dyn Read + Send>, Error> {
     let mut file = BufReader::new(fs::File::open(path).map_err(|e| wrong(path, e))?);
     if !sops::is_encrypted(file.fill_buf().map_err(|e| wrong(path, e))?) {
         return Ok(Box::new(file));
     }
-    let hint = "name the file with the private key that opens it with --age-key";
-    let key = key.ok_or_else(|| wrong(path, "it is sealed").hint(hint))?;
+    let hint = "specify the private key file with --age-key";
+    let key = key.ok_or_else(|| wrong(path, "the archive is encrypted").hint(hint))?;
     let text = fs::read_to_string(key).map_err(|e| wrong(key, e))?;
     let keyring = Keyring::parse(&text).map_err(|why| wrong(key, why))?;
     Ok(Box::new(keyring.decrypt_stream(file).map_err(|e| wrong(path, e))?))
 }
 
-/// The pieces of an archive. A failed read is the last item, so that the receiver does not take the
-/// archive for complete.
+/// The chunks of an archive. A read error is the last item, so that the receiver does not treat the
+/// archive as complete.
 pub(super) fn pieces(mut from: Box<dyn Read + Send>) -> impl Stream<Item = io::Result<Bytes>> {
     let (sender, mut receiver) = mpsc::channel(1);
     spawn_blocking(move || {

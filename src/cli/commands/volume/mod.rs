@@ -30,12 +30,12 @@ use crate::{
     sops,
 };
 
-/// Longest time until a node has reported a folder that left its trash.
+/// Maximum time to wait for a node to report a directory restored from its trash.
 const REPORT_TIME: Duration = Duration::from_secs(30);
 /// The time between two requests for that report.
 const REPORT_POLL: Duration = Duration::from_millis(200);
 
-/// List, back up, restore and undelete the data of claims
+/// List, back up, restore and undelete PVC data
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     #[command(subcommand)]
@@ -44,50 +44,51 @@ pub(crate) struct Command {
 
 #[derive(clap::Subcommand, Debug)]
 enum VolumeSubcommand {
-    /// List claims with their volumes, data that belong to no claim, and the trash
+    /// List PVCs with their volumes, data that belongs to no PVC, and the trash
     List {
         #[command(flatten)]
         common: Common,
     },
-    /// Write the data of a claim into an archive (tar)
+    /// Write the data of a PVC to a tar archive
     ///
-    /// First stop the pods that use the claim, or the archive may hold half of a change.
+    /// Stop the pods that use the PVC first, or the archive may be inconsistent.
     Backup {
         #[command(flatten)]
         claim: ClaimArgs,
         /// Archive to write
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
-        /// Recipient that can open the archive (age1…); may be given several times; when absent,
-        /// the archive is not sealed
+        /// Encrypt the archive for this recipient (age1…). Can be repeated. By default, the archive
+        /// is not encrypted
         #[arg(long = "recipient")]
         recipients: Vec<String>,
         #[command(flatten)]
         common: Common,
     },
-    /// Replace the data of a claim with the data of an archive
+    /// Replace the data of a PVC with the contents of an archive
     ///
-    /// No pod may use the claim; new pods wait until the end. The replaced data go to the trash.
+    /// The PVC must not be in use; new pods wait until the restore completes. The replaced data is
+    /// moved to the trash.
     Restore {
         #[command(flatten)]
         claim: ClaimArgs,
         /// Archive to read
         #[arg(long, value_name = "FILE")]
         from: PathBuf,
-        /// File with the private key that opens a sealed archive
+        /// File containing the private key that decrypts the archive
         #[arg(long, value_name = "KEY_FILE")]
         age_key: Option<PathBuf>,
         #[command(flatten)]
         common: Common,
     },
-    /// Bring the deleted data of a claim back from the trash
+    /// Restore the deleted data of a PVC from the trash
     ///
-    /// The next claim of this name gets them. If the claim has other data by now, no pod may use
-    /// it: the deleted data replace them, and they go to the trash.
+    /// The next PVC with this name receives the data. If the PVC already has other data, it must
+    /// not be in use: the restored data replaces the current data, which is moved to the trash.
     Undelete {
         #[command(flatten)]
         claim: ClaimArgs,
-        /// Which data, when the trash has several of this claim (ID in `mainstay volume list`)
+        /// Copy to restore if the trash has several for this PVC (ID in `mainstay volume list`)
         #[arg(long)]
         id: Option<String>,
         #[command(flatten)]
@@ -99,7 +100,7 @@ enum VolumeSubcommand {
 struct ClaimArgs {
     /// Name of the PersistentVolumeClaim
     claim: String,
-    /// Namespace of the claim
+    /// Namespace of the PVC
     #[arg(short, long, default_value = "default")]
     namespace: String,
 }
@@ -144,8 +145,8 @@ fn find<'a>(lines: &'a [ClaimLine], claim: &ClaimArgs) -> Result<&'a ClaimLine, 
     let found = lines.iter().find(|line| claim.matches(line) && !line.is_deleted());
     found.ok_or_else(|| {
         let hint =
-            "`mainstay volume list` has all; `mainstay volume undelete` brings deleted data back";
-        Error::yours(format!("there is no {}", claim.name())).hint(hint)
+            "list PVCs with `mainstay volume list`; restore deleted data with `mainstay volume undelete`";
+        Error::yours(format!("{} not found", claim.name())).hint(hint)
     })
 }
 
@@ -156,7 +157,7 @@ async fn backup(
     recipients: &[String],
 ) -> Result<(), Error> {
     if !recipients.is_empty() {
-        // A wrong recipient is the user's mistake, and is found before the transfer.
+        // An invalid recipient is a usage error, detected before the transfer.
         sops::encrypt(&[], recipients).map_err(|e| Error::yours(e.to_string()))?;
     }
     let lines = list(client).await?;
@@ -185,10 +186,12 @@ async fn download(
     line: &ClaimLine,
 ) -> Result<impl Stream<Item = io::Result<Bytes>> + use<>, Error> {
     let body = client.open(Method::GET, &folder(line)?).await?.into_body();
-    Ok(body.into_data_stream().map_err(|e| io::Error::other(format!("the archive broke off: {e}"))))
+    Ok(body
+        .into_data_stream()
+        .map_err(|e| io::Error::other(format!("the archive transfer was interrupted: {e}"))))
 }
 
-/// The API path to which an archive for a claim is sent; an error while pods use the claim.
+/// The API path for uploading an archive to a PVC. Fails while pods use the PVC.
 fn restore_path(line: &ClaimLine) -> Result<String, Error> {
     let ClaimLine { namespace, claim, pods, .. } = line;
     if !pods.is_empty() {
@@ -205,24 +208,29 @@ async fn undelete(client: &Client, claim: &ClaimArgs, id: Option<&str>) -> Resul
     let (deleted, name) = (choose(&lines, claim, id)?, claim.name());
     let has_data = |line: &&ClaimLine| !line.is_deleted() && !line.folder.is_empty();
     if let Some(live) = lines.iter().filter(has_data).find(|line| claim.matches(line)) {
-        // The claim's volume cannot change, and may be on another node: the data are copied.
+        // The PVC's volume cannot change and may be on another node, so the data is copied.
         let path = restore_path(live)?;
         let pieces = download(client, deleted).await?;
         client.put_stream(&path, pieces, &Progress::copy("copied", None)).await?;
-        output::say(&format!("{name} has the deleted data; what it held before is in the trash"));
+        output::say(&format!(
+            "restored the deleted data to {name}; its previous data was moved to the trash"
+        ));
         return Ok(());
     }
     if let Some(bound) = lines.iter().find(|line| claim.matches(line) && !line.volume.is_empty()) {
-        let text = format!("{name} has volume {}, which is not a folder of a node", bound.volume);
-        return Err(Error::yours(text).hint("delete the claim, undelete, then create it again"));
+        let text = format!(
+            "{name} is bound to volume {}, which is not a directory on a node",
+            bound.volume
+        );
+        return Err(Error::yours(text).hint("delete the PVC, run undelete, then recreate the PVC"));
     }
     client.post::<IgnoredAny>(&format!("{}/undelete", folder(deleted)?)).await?;
     await_report(client, deleted).await?;
-    output::say(&format!("the data are back on node {}: {name} gets them", deleted.node));
+    output::say(&format!("restored the data on node {}; {name} will use it", deleted.node));
     Ok(())
 }
 
-/// The data in the trash that the user means.
+/// Selects the trash entry that the user requested.
 fn choose<'a>(
     lines: &'a [ClaimLine],
     claim: &ClaimArgs,
@@ -233,21 +241,24 @@ fn choose<'a>(
     match deleted.as_slice() {
         [one] => Ok(one),
         [] => {
-            let id = id.map(|id| format!(" with the id {id}")).unwrap_or_default();
-            let text = format!("the trash has no data of {}{id}", claim.name());
+            let id = id.map(|id| format!(" with ID {id}")).unwrap_or_default();
+            let text = format!("the trash contains no data for {}{id}", claim.name());
             Err(Error::no(text).hint("`mainstay volume list` shows the trash"))
         }
         several => {
             let list = text::trash(several);
-            let text =
-                format!("the trash has several copies of {}:\n{}", claim.name(), list.trim_end());
+            let text = format!(
+                "the trash contains multiple copies of {}:\n{}",
+                claim.name(),
+                list.trim_end()
+            );
             Err(Error::yours(text).hint("choose one with --id"))
         }
     }
 }
 
-/// Waits until the servers know that data have left the trash: a claim that is created earlier
-/// would start empty.
+/// Waits until the servers know that the data has left the trash: a PVC created earlier would start
+/// empty.
 async fn await_report(client: &Client, deleted: &ClaimLine) -> Result<(), Error> {
     let is_back = |line: &ClaimLine| line.folder == deleted.folder && !line.is_deleted();
     let reported = async {
@@ -257,23 +268,26 @@ async fn await_report(client: &Client, deleted: &ClaimLine) -> Result<(), Error>
         Ok(())
     };
     timeout(REPORT_TIME, reported).await.map_err(|_| {
-        let text = format!("node {} has undeleted the data, but not reported it yet", deleted.node);
-        Error::ours(text).hint("create the claim once `mainstay volume list` shows them as Left")
+        let text =
+            format!("node {} has restored the data but has not reported it yet", deleted.node);
+        Error::ours(text).hint("create the PVC once `mainstay volume list` shows the data as Left")
     })?
 }
 
-/// The API path of a claim's data on its node.
+/// The API path of a PVC's data on its node.
 fn folder(line: &ClaimLine) -> Result<String, Error> {
     match (line.node.as_str(), line.folder.as_str()) {
         ("", "") => {
             let text = match line.volume.as_str() {
-                "" => "has no volume yet: a pod that uses it gets one".to_owned(),
-                volume => format!("has volume {volume}, which is not a folder of a node"),
+                "" => "has no volume yet; one is provisioned when a pod uses it".to_owned(),
+                volume => {
+                    format!("is bound to volume {volume}, which is not a directory on a node")
+                }
             };
             Err(Error::yours(format!("{}/{} {text}", line.namespace, line.claim)))
         }
         ("", _) => {
-            let text = "has no data yet, or its node is away";
+            let text = "has no data yet, or its node is unreachable";
             Err(Error::no(format!("{}/{} {text}", line.namespace, line.claim)))
         }
         (node, folder) => Ok(format!("/api/v1/nodes/{node}/proxy/volumes/{folder}")),

@@ -1,8 +1,8 @@
-//! The answers of resolvers, for as long as they may be used.
+//! A cache of resolver responses.
 //!
-//! In: answers with their time to live, and the time. Out: an answer with its age. When the cache
-//! is full, the answer that was not used for the longest time goes first. An answer whose time is
-//! over stays for a while, because it is better than none when no resolver answers (RFC 8767).
+//! In: responses with their TTL, and the time. Out: a response with its age. When the cache is
+//! full, the least recently used response is evicted first. An expired response is kept for a
+//! while, because it is better than none when no resolver responds (RFC 8767).
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,33 +11,33 @@ use smol_str::SmolStr;
 
 use super::lower;
 
-/// Most answers in the cache.
-const ANSWERS_MAX: usize = 10_000;
+/// Maximum number of cached responses.
+const RESPONSES_MAX: usize = 10_000;
 
-/// Most bytes of the cache: an agent as a whole holds about 32 MiB.
+/// Maximum size of the cache in bytes: the whole agent uses about 32 MiB.
 const BYTES_MAX: usize = 4 << 20;
 
-/// Bytes that an answer needs in the two maps beside its own and those of its name.
+/// Overhead of an entry in the two maps, in addition to the bytes of the response and its name.
 const ENTRY_BYTES: usize = 200;
 
-/// The longest time for an answer with records. A wrong record is corrected after an hour.
+/// Maximum lifetime of a response with records. A wrong record is corrected after an hour.
 const FOUND_SECONDS_MAX: u32 = 3_600;
 
-/// The longest time for an answer without records: whoever adds a name wants to use it soon.
+/// Maximum lifetime of a negative response: a newly added name should be usable soon.
 const MISSING_SECONDS_MAX: u32 = 300;
 
-/// The time for an answer without records and without the SOA record that would say the time, such
-/// as systemd-resolved gives. It only has to last for one lookup, in which a client asks for the
-/// same name several times.
+/// Lifetime of a negative response without an SOA record to specify one, as systemd-resolved
+/// returns. It only has to last for one lookup, in which a client queries the same name several
+/// times.
 const UNLIMITED_SECONDS: u32 = 5;
 
-/// The time for which an answer is kept after its time to live.
+/// How long a response is kept after its TTL expires.
 const STALE_SECONDS: i64 = 24 * 3_600;
 
-/// Seconds for which a client may cache an answer whose time is over (RFC 8767, section 4).
+/// Seconds for which a client may cache a stale response (RFC 8767, section 4).
 pub const STALE_TTL_SECONDS: u32 = 30;
 
-/// A question for a name outside the cluster.
+/// A query for a name outside the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lookup {
     name: SmolStr,
@@ -45,28 +45,28 @@ pub struct Lookup {
 }
 
 impl Lookup {
-    /// A question for the records of a type, such as 28 for AAAA. Upper and lower case and the last
-    /// dot make no difference.
+    /// A query for the records of a type, such as 28 for AAAA. Case and the trailing dot are
+    /// ignored.
     pub fn new(name: &str, kind: u16) -> Self {
         Self { name: lower(name), kind }
     }
 
-    /// The name in lower case, without the last dot.
+    /// The name in lower case, without the trailing dot.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The number of the type of the records.
+    /// The numeric record type.
     pub fn kind(&self) -> u16 {
         self.kind
     }
 }
 
-/// The answers of resolvers.
+/// Cached resolver responses.
 #[derive(Debug, Default)]
 pub struct Cache {
     answers: BTreeMap<Lookup, Entry>,
-    /// The questions by the number of their last use.
+    /// The queries by the sequence number of their last use.
     by_use: BTreeMap<u64, Lookup>,
     uses: u64,
     bytes: usize,
@@ -80,19 +80,19 @@ struct Entry {
     last_use: u64,
 }
 
-/// An answer from the cache.
+/// A cached response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CachedAnswer {
-    /// The answer as it was put in.
+    /// The response as it was stored.
     pub answer: Arc<[u8]>,
-    /// The seconds by which its times to live are shorter now.
+    /// The seconds to subtract from its TTLs.
     pub age_seconds: u32,
-    /// Whether the time to live is not over.
+    /// Whether the TTL has not expired.
     pub is_fresh: bool,
 }
 
-/// The seconds for which an answer may be used. `ttl` is the lowest time to live of its records,
-/// and of the SOA record when the wanted records are missing (RFC 2308, section 5).
+/// The seconds for which a response may be used. `ttl` is the lowest TTL of its records, and of the
+/// SOA record when the requested records are missing (RFC 2308, section 5).
 pub fn lifetime(ttl: Option<u32>, is_missing: bool) -> u32 {
     match (ttl, is_missing) {
         (Some(ttl), false) => ttl.min(FOUND_SECONDS_MAX),
@@ -102,7 +102,7 @@ pub fn lifetime(ttl: Option<u32>, is_missing: bool) -> u32 {
 }
 
 impl Cache {
-    /// The answer to a question, which may be stale.
+    /// The cached response to a query; it may be stale.
     pub fn get(&mut self, lookup: &Lookup, now: Timestamp) -> Option<CachedAnswer> {
         let entry = self.answers.get_mut(lookup)?;
         if now >= entry.fresh_until.plus_seconds(STALE_SECONDS) {
@@ -122,7 +122,8 @@ impl Cache {
         })
     }
 
-    /// Keeps an answer for its [`lifetime`] in place of the one before; 0 seconds keep nothing.
+    /// Stores a response for its [`lifetime`], replacing the previous one; with 0 seconds, nothing
+    /// is stored.
     pub fn put(&mut self, lookup: Lookup, answer: Arc<[u8]>, seconds: u32, now: Timestamp) {
         self.remove(&lookup);
         if seconds == 0 {
@@ -134,7 +135,7 @@ impl Cache {
         let fresh_until = now.plus_seconds(seconds.into());
         let entry = Entry { answer, came_at: now, fresh_until, last_use: self.uses };
         self.answers.insert(lookup, entry);
-        while self.answers.len() > ANSWERS_MAX || self.bytes > BYTES_MAX {
+        while self.answers.len() > RESPONSES_MAX || self.bytes > BYTES_MAX {
             let Some(oldest) = self.by_use.values().next().cloned() else { return };
             self.remove(&oldest);
         }
@@ -168,7 +169,7 @@ mod tests {
         vec![7; bytes].into()
     }
 
-    /// The age of the answer, and whether it is fresh.
+    /// The age of the response, and whether it is fresh.
     fn get(cache: &mut Cache, lookup: &Lookup, now: Timestamp) -> Option<(u32, bool)> {
         cache.get(lookup, now).map(|found| (found.age_seconds, found.is_fresh))
     }
@@ -194,7 +195,7 @@ mod tests {
         assert_eq!(lifetime(None, true), 5);
         let mut cache = Cache::default();
         cache.put(name(1), answer(40), 60, at(0));
-        // An answer that may not be kept takes the place of the older one too.
+        // An uncacheable response also evicts the older one.
         cache.put(name(1), answer(40), 0, at(1));
         assert_eq!(get(&mut cache, &name(1), at(1)), None);
     }
@@ -202,15 +203,15 @@ mod tests {
     #[test]
     fn the_least_recently_used_answer_goes_first() {
         let mut cache = Cache::default();
-        for i in 0..ANSWERS_MAX {
+        for i in 0..RESPONSES_MAX {
             cache.put(name(i), answer(40), 60, at(0));
         }
         assert!(get(&mut cache, &name(0), at(1)).is_some());
-        cache.put(name(ANSWERS_MAX), answer(40), 60, at(1));
-        assert_eq!(cache.answers.len(), ANSWERS_MAX);
+        cache.put(name(RESPONSES_MAX), answer(40), 60, at(1));
+        assert_eq!(cache.answers.len(), RESPONSES_MAX);
         assert!(get(&mut cache, &name(0), at(1)).is_some());
         assert!(get(&mut cache, &name(1), at(1)).is_none());
-        // Large answers are bounded by their bytes.
+        // Large responses are bounded by the byte limit.
         for i in 0..200 {
             cache.put(name(i), answer(60_000), 60, at(2));
         }

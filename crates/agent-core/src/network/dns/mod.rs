@@ -1,8 +1,8 @@
-//! Names of services and pods.
+//! DNS for Services and pods.
 //!
-//! In: the cluster's Services and EndpointSlices. Out: a [`Zone`] that answers questions. For other
-//! names, `cache`, `resolvers` and `search` decide whose answer counts and for how long.
-//! `agent::network::dns` serves all of it. Never here: opening a socket. The names follow the
+//! In: the cluster's Services and EndpointSlices. Out: a [`Zone`] that answers queries. For other
+//! names, `cache`, `resolvers` and `search` decide which response is used and for how long.
+//! `agent::network::dns` serves all of it. This module never opens a socket. The names follow the
 //! Kubernetes DNS specification (github.com/kubernetes/dns, docs/specification.md), as CoreDNS
 //! implements it.
 
@@ -31,25 +31,25 @@ mod search;
 mod tests;
 
 pub use cache::{Cache, CachedAnswer, Lookup, STALE_TTL_SECONDS, lifetime};
-pub use resolvers::{Resolvers, Rounds, SilentResolvers};
+pub use resolvers::{Resolvers, Rounds, UnresponsiveResolvers};
 pub use search::SearchPath;
 
 /// Seconds for which a client may cache an answer, and so the delay until it notices a change:
 /// CoreDNS' default.
 pub const TTL_SECONDS: u32 = 5;
 
-/// The port at which clients ask a name server.
+/// The port to which clients send DNS queries.
 pub const DNS_PORT: u16 = 53;
 
-/// The port at which the node's name server listens. The rules of the node lead port 53 of the
-/// pods' gateway to it, so that a name server of the machine's owner can have port 53.
+/// The port on which the node's name server listens. The node's rules redirect port 53 of the pod
+/// gateway to it, so that another name server on the host can use port 53.
 pub const LISTEN_PORT: u16 = kinds::DNS_LISTEN_PORT;
 
-/// The address of every pod's second resolver. The rules of the node lead it to the name server of
+/// The address of every pod's second resolver. The node's rules redirect it to the name server of
 /// another node. It is link-local, so it belongs to no range of the cluster or of its network.
 pub const SECOND_RESOLVER: Ipv4Addr = Ipv4Addr::new(169, 254, 53, 53);
 
-/// The type of a question.
+/// The type of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
     /// The IPv4 addresses of a name.
@@ -65,25 +65,25 @@ pub enum Question {
 }
 
 impl Question {
-    /// Whether the question is for addresses of this family.
+    /// Whether the query is for addresses of this family.
     fn is_for(self, address: IpAddr) -> bool {
         self == if address.is_ipv4() { Self::A } else { Self::Aaaa }
     }
 }
 
-/// The zone's answer to a question.
+/// The zone's response to a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// Records, with the addresses of the hosts that they name.
     Records {
-        /// Records that answer.
+        /// The answer records.
         answers: Vec<Record>,
         /// Addresses of the hosts named by SRV records.
         additionals: Vec<Record>,
     },
-    /// The asked name is an alias of this name, which may be outside the cluster (ExternalName).
+    /// The queried name is an alias of this name, which may be outside the cluster (ExternalName).
     Alias(SmolStr),
-    /// The name exists, but has no record of the asked type.
+    /// The name exists, but has no record of the queried type.
     NoData,
     /// The name does not exist.
     NoName,
@@ -94,7 +94,7 @@ pub enum Answer {
 /// One record; its time to live is [`TTL_SECONDS`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The name of the record, in lower case, without the last dot.
+    /// The name of the record, in lower case, without the trailing dot.
     pub name: SmolStr,
     /// The data of the record.
     pub data: Data,
@@ -118,7 +118,7 @@ pub enum Data {
     Ptr(SmolStr),
 }
 
-/// The names of the cluster. A clone shares all data.
+/// The cluster's DNS zone. A clone shares all data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Zone {
     /// `cluster.local`, lower case.
@@ -177,15 +177,15 @@ impl Zone {
         zone
     }
 
-    /// The same zone, in which `kube-dns.kube-system` names this name server unless a Service has
-    /// that name. Charts with nginx give the name as their `resolver`.
+    /// The same zone, in which `kube-dns.kube-system` resolves to this name server unless a Service
+    /// has that name. Charts with nginx use the name as their `resolver`.
     #[must_use]
     pub fn with_resolver(self, address: IpAddr) -> Self {
         Self { resolver: Some(address), ..self }
     }
 
-    /// Makes the zone of the Services `before` that of the Services `now`. The time follows the
-    /// number of Services that have changed.
+    /// Updates the zone from the Services `before` to the Services `now`, in time proportional to
+    /// the number of changed Services.
     pub fn follow(&mut self, before: &Services, now: &Services) {
         for (old, new) in now.changes_since(before) {
             if let Some(service) = old.and_then(ServiceObjects::service) {
@@ -255,7 +255,7 @@ impl Zone {
         })
     }
 
-    /// Answers a question for a name, with or without the last dot, in upper or lower case.
+    /// Answers a query for a name, ignoring case and the trailing dot.
     pub fn answer(&self, name: &str, question: Question) -> Answer {
         let name = lower(name);
         if let Some(ip) = reverse_address(&name) {
@@ -279,8 +279,7 @@ impl Zone {
         records(name, names.iter().cloned().map(Data::Ptr))
     }
 
-    /// Answers a question for a name of the cluster; `inside` is the part before the domain:
-    /// `web.shop.svc`.
+    /// Answers a query for a cluster name; `inside` is the part before the domain: `web.shop.svc`.
     fn answer_inside(&self, name: &str, inside: &str, question: Question) -> Answer {
         if let Some(ip) = self.resolver
             && inside == "kube-dns.kube-system.svc"
@@ -318,7 +317,7 @@ impl Zone {
             return Answer::NoData;
         };
         let Some(entry) = services.get(*service) else { return Answer::NoName };
-        // The name of the Service itself, before which the names of hosts are put.
+        // The name of the Service itself, to which host names are prepended.
         let own = || {
             let labels = name.strip_suffix(domain.as_str()).unwrap_or_default();
             let labels: Vec<_> = labels.trim_end_matches('.').rsplit('.').take(3).collect();
@@ -410,7 +409,7 @@ impl Entry {
         let mut answers = vec![];
         for (port, target, addresses) in found {
             let host = |ip: &IpAddr| Record { name: target.clone(), data: Data::Address(*ip) };
-            // The ports of one host follow each other.
+            // The ports of one host are consecutive.
             let new = additionals.last().is_none_or(|record| record.name != target);
             additionals.extend(addresses.iter().filter(|_| new).map(host));
             let data = Data::Srv { port, target, weight };
@@ -420,7 +419,7 @@ impl Entry {
     }
 }
 
-/// The records with the addresses of the asked family.
+/// The records with the addresses of the queried family.
 fn addresses(name: &str, all: &BTreeSet<IpAddr>, question: Question) -> Answer {
     let wanted = all.iter().copied().filter(|ip| question.is_for(*ip));
     records(name, wanted.map(Data::Address))
@@ -492,7 +491,7 @@ fn host_name(endpoint: &Endpoint, ip: IpAddr) -> SmolStr {
     own.map_or_else(|| ip.to_string().replace(['.', ':'], "-").into(), lower)
 }
 
-/// A name in the form of the zone: in lower case, without the last dot.
+/// A name in the zone's form: lower case, without the trailing dot.
 fn lower(name: &str) -> SmolStr {
     let name = name.strip_suffix('.').unwrap_or(name);
     name.to_ascii_lowercase().into()

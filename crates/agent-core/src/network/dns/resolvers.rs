@@ -1,5 +1,5 @@
-//! The resolvers for names outside the cluster: which of them a name belongs to, and in which order
-//! they are asked.
+//! The resolvers for names outside the cluster: which of them serve a name, and the order in which
+//! they are queried.
 
 use std::{
     collections::BTreeMap,
@@ -11,13 +11,13 @@ use smol_str::SmolStr;
 
 use super::{DNS_PORT, lower};
 
-/// Most name servers that are read from a resolv.conf, as in the C library.
+/// Maximum number of name servers read from a resolv.conf, as in the C library.
 const NODE_RESOLVERS_MAX: usize = 3;
 
-/// Seconds after which a silent resolver gets another question.
-const SILENT_RETRY_SECONDS: i64 = 10;
+/// Seconds after which an unresponsive resolver is queried again.
+const UNRESPONSIVE_RETRY_SECONDS: i64 = 10;
 
-/// Most bytes of a label of a name (RFC 1035, section 2.3.4).
+/// Maximum length of a DNS label in bytes (RFC 1035, section 2.3.4).
 const LABEL_BYTES_MAX: usize = 63;
 
 /// The resolvers for names outside the cluster.
@@ -35,7 +35,7 @@ impl From<Vec<SocketAddr>> for Resolvers {
 }
 
 impl Resolvers {
-    /// Adds the resolvers of a domain and of all names below it. An error says how to mend the
+    /// Adds the resolvers for a domain and all names below it. The error explains how to fix the
     /// domain.
     pub fn with_domain(mut self, domain: &str, resolvers: Vec<SocketAddr>) -> Result<Self, String> {
         let name = lower(domain);
@@ -44,17 +44,17 @@ impl Resolvers {
             (1..=LABEL_BYTES_MAX).contains(&label.len()) && label.chars().all(is_allowed)
         };
         if !name.split('.').all(is_label) {
-            return Err("write a domain such as corp.example".to_owned());
+            return Err("expected a domain such as corp.example".to_owned());
         }
         if resolvers.is_empty() {
-            return Err("name at least one resolver".to_owned());
+            return Err("specify at least one resolver".to_owned());
         }
         self.by_domain.insert(name, resolvers);
         Ok(self)
     }
 
-    /// These resolvers, with those of the node's resolv.conf where no general ones are configured.
-    /// `own` is left out, because the name server would ask itself without end.
+    /// These resolvers, falling back to the node's resolv.conf if no general ones are configured.
+    /// `own` is excluded, because the name server would query itself in a loop.
     pub fn or_of_node(&self, resolv_conf: &str, own: IpAddr) -> Self {
         let mut all = self.clone();
         if all.general.is_empty() {
@@ -83,23 +83,23 @@ impl Resolvers {
     }
 }
 
-/// The resolvers that did not answer last time, and when each gets another question.
+/// The resolvers that did not respond last time, and when each is retried.
 #[derive(Debug, Default)]
-pub struct SilentResolvers(BTreeMap<SocketAddr, Timestamp>);
+pub struct UnresponsiveResolvers(BTreeMap<SocketAddr, Timestamp>);
 
-/// The order in which the resolvers are asked for one name.
+/// The order in which the resolvers are queried for one name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rounds {
-    /// The resolvers of a round are asked at the same time; the next round begins when none of them
-    /// has an answer.
+    /// The resolvers of a round are queried concurrently; the next round starts if none of them
+    /// responds.
     pub rounds: Vec<Vec<SocketAddr>>,
-    /// Silent resolvers, which are only asked when the others became silent too.
+    /// Unresponsive resolvers, which are queried only if the others do not respond either.
     pub last: Vec<SocketAddr>,
 }
 
-impl SilentResolvers {
-    /// The order for one name. A silent resolver does not delay the answer: from time to time it is
-    /// asked beside the first of the others.
+impl UnresponsiveResolvers {
+    /// The order for one name. An unresponsive resolver does not delay the response: it is
+    /// periodically queried alongside the first of the others.
     pub fn rounds(&mut self, resolvers: &[SocketAddr], now: Timestamp) -> Rounds {
         let (silent, answering): (Vec<_>, Vec<_>) =
             resolvers.iter().copied().partition(|resolver| self.0.contains_key(resolver));
@@ -111,7 +111,7 @@ impl SilentResolvers {
         for resolver in silent {
             match self.0.get_mut(&resolver) {
                 Some(retry_at) if now >= *retry_at => {
-                    *retry_at = now.plus_seconds(SILENT_RETRY_SECONDS);
+                    *retry_at = now.plus_seconds(UNRESPONSIVE_RETRY_SECONDS);
                     first.push(resolver);
                 }
                 _ => last.push(resolver),
@@ -120,17 +120,17 @@ impl SilentResolvers {
         Rounds { rounds, last }
     }
 
-    /// Whether none of the resolvers answered last time.
+    /// Whether none of the resolvers responded last time.
     pub fn are_all(&self, resolvers: &[SocketAddr]) -> bool {
         resolvers.iter().all(|resolver| self.0.contains_key(resolver))
     }
 
-    /// Remembers whether a resolver answered. Returns whether that is new.
+    /// Records whether a resolver responded. Returns whether that changed.
     pub fn put(&mut self, resolver: SocketAddr, answered: bool, now: Timestamp) -> bool {
         if answered {
             return self.0.remove(&resolver).is_some();
         }
-        self.0.insert(resolver, now.plus_seconds(SILENT_RETRY_SECONDS)).is_none()
+        self.0.insert(resolver, now.plus_seconds(UNRESPONSIVE_RETRY_SECONDS)).is_none()
     }
 }
 
@@ -168,9 +168,9 @@ mod tests {
         let with = |domain: &str, resolvers| Resolvers::default().with_domain(domain, resolvers);
         for domain in ["", ".", ".corp", "corp..example", "*.corp.example", "corp example"] {
             let error = with(domain, vec![resolver(1)]).unwrap_err();
-            assert_eq!(error, "write a domain such as corp.example", "{domain}");
+            assert_eq!(error, "expected a domain such as corp.example", "{domain}");
         }
-        assert_eq!(with("corp.example", vec![]).unwrap_err(), "name at least one resolver");
+        assert_eq!(with("corp.example", vec![]).unwrap_err(), "specify at least one resolver");
     }
 
     #[test]
@@ -178,7 +178,7 @@ mod tests {
         let at = |seconds: i64| Timestamp(seconds * 1_000);
         let (one, two, three) = (resolver(1), resolver(2), resolver(3));
         let all = [one, two, three];
-        let mut silent = SilentResolvers::default();
+        let mut silent = UnresponsiveResolvers::default();
         let rounds = |rounds: &[&[SocketAddr]], last: &[SocketAddr]| Rounds {
             rounds: rounds.iter().map(|round| round.to_vec()).collect(),
             last: last.to_vec(),
@@ -187,11 +187,11 @@ mod tests {
         assert!(silent.put(one, false, at(0)));
         assert!(!silent.put(one, false, at(0)));
         assert_eq!(silent.rounds(&all, at(1)), rounds(&[&[two], &[three]], &[one]));
-        // After a while one question goes to the silent resolver as well.
+        // After a while, one query also goes to the unresponsive resolver.
         assert_eq!(silent.rounds(&all, at(10)), rounds(&[&[two, one], &[three]], &[]));
         assert_eq!(silent.rounds(&all, at(11)), rounds(&[&[two], &[three]], &[one]));
         assert!(!silent.are_all(&all));
-        // When all are silent, all are asked at once.
+        // When all are unresponsive, all are queried concurrently.
         silent.put(two, false, at(12));
         silent.put(three, false, at(12));
         assert!(silent.are_all(&all));

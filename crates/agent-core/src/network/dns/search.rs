@@ -1,8 +1,8 @@
 //! The search path of a pod: the domains that its C library appends to a short name.
 //!
-//! With `ndots:5`, a pod that looks for `example.org` asks for `example.org.shop.svc.cluster.local`
-//! first, and for the name itself last. The name server knows the path of the pod that asks, so it
-//! can answer the first question with what the last one would find.
+//! With `ndots:5`, a pod that resolves `example.org` queries `example.org.shop.svc.cluster.local`
+//! first, and the name itself last. The name server knows the search path of the querying pod, so
+//! it can answer the first query with the result of the last.
 
 use smol_str::{SmolStr, format_smolstr};
 
@@ -18,11 +18,11 @@ impl SearchPath {
         Self(domains.into_iter().map(lower).collect())
     }
 
-    /// The names for which a client asks next when `name`, which the zone does not have, was the
-    /// first of its search. Empty when `name` is not the first of a search.
+    /// The names that a client queries next when `name`, which is not in the zone, was the first of
+    /// its search. Empty when `name` is not the first of a search.
     ///
-    /// A name at or below a Service of the pod's own namespace, such as that of a pod which is not
-    /// ready, belongs to the cluster. Nobody else is asked for it.
+    /// A name at or below a Service in the pod's own namespace, such as that of an unready pod,
+    /// belongs to the cluster and is never forwarded.
     pub fn names_after(&self, name: &str, zone: &Zone) -> Vec<SmolStr> {
         let name = lower(name);
         let Some((first, others)) = self.0.split_first() else { return vec![] };
@@ -65,12 +65,12 @@ mod tests {
             after("web.shop.svc.cluster.local"),
             "web.svc.cluster.local web.cluster.local web.corp.example web"
         );
-        // Later names of a search, other namespaces and the domain itself lead nowhere.
+        // Later names of a search, other namespaces and the domain itself yield no further names.
         for name in ["example.org.svc.cluster.local", "web.other.svc.cluster.local"] {
             assert_eq!(after(name), "", "{name}");
         }
         assert_eq!(after("shop.svc.cluster.local"), "");
-        // A pod of a Service is nowhere else.
+        // The name of a Service's pod is not searched for elsewhere.
         for name in ["db-1.db.shop.svc.cluster.local", "db.shop.svc.cluster.local"] {
             assert_eq!(after(name), "", "{name}");
         }

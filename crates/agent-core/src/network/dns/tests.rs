@@ -41,7 +41,7 @@ fn slice(name: &str, endpoints: Value) -> Value {
         "endpoints": endpoints, "ports": [{"name": "pg", "port": 5432, "protocol": "TCP"}]})
 }
 
-/// The zone's answer to a question, in one line.
+/// The zone's response to a query, on one line.
 fn say(zone: &Zone, name: &str, question: Question) -> String {
     let record = |r: &Record| match &r.data {
         Data::Address(ip @ IpAddr::V4(_)) => format!("{} A {ip}", r.name),
@@ -117,7 +117,7 @@ fn cluster_ip_service_records() {
     );
 }
 
-/// A Service has records of the families that it has.
+/// A Service has records for each of its IP families.
 #[test]
 fn service_records_follow_its_ip_families() {
     let service = |name: &str, ips: &[&str]| -> Service {
@@ -323,7 +323,7 @@ fn upstreams_default_to_the_node_resolv_conf() {
 }
 
 proptest::proptest! {
-    /// Every question has an answer, which does not depend on upper or lower case.
+    /// Every query gets a response, and lookups are case-insensitive.
     #[test]
     fn any_name_gets_a_case_insensitive_answer(name in "([a-z0-9_-]{0,8}\\.){0,7}(cluster\\.local|in-addr\\.arpa|svc)?\\.?") {
         let zone = zone();
@@ -335,7 +335,8 @@ proptest::proptest! {
 }
 
 proptest::proptest! {
-    /// Services of all types and their slices come, change and go, and share addresses.
+    /// Services of all types and their slices are created, updated and deleted, and share
+    /// addresses.
     #[test]
     fn a_zone_that_follows_changes_equals_a_new_one(
         steps in proptest::collection::vec((0..2_u8, 0..3_u8, 0..7_u8, 0..3_u8), 1..32),

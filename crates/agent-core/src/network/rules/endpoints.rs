@@ -13,10 +13,11 @@ use model::NodeName;
 use scheduler::ZONE_LABEL;
 use smol_str::SmolStr;
 
-use super::{Facts, Family};
-
-/// The label of an EndpointSlice with the name of its Service.
-pub const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
+use super::{
+    facts::Facts,
+    family::Family,
+    slices::{conditions, service_of},
+};
 
 /// The zone of this node; `None` without the label.
 pub fn zone<'a>(nodes: impl IntoIterator<Item = &'a Node>, this: &NodeName) -> Option<String> {
@@ -38,11 +39,11 @@ pub(crate) struct EndpointState {
     local: bool,
     /// Whether the endpoint accepts new connections.
     ready: bool,
-    /// Whether the endpoint is terminating but still answers.
+    /// Whether the endpoint is terminating but still serving.
     draining: bool,
-    /// The hint for which nodes the endpoint is.
+    /// The endpoint's node hint.
     for_node: Hint,
-    /// The hint for which zones the endpoint is.
+    /// The endpoint's zone hint.
     for_zone: Hint,
 }
 
@@ -74,8 +75,8 @@ impl Hint {
 /// The endpoints of one service port that may get traffic, in order of address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Usable {
-    /// The endpoints on all nodes: the ready ones, or the ready ones that hints name for this node;
-    /// when none is ready, those that still answer while they terminate.
+    /// The endpoints on all nodes: the ready ones, or the ready ones hinted for this node; when
+    /// none is ready, those that are terminating but still serving.
     pub(crate) cluster: BTreeSet<SocketAddr>,
     /// The endpoints on this node, by the same rule without the hints.
     pub(crate) local: BTreeSet<SocketAddr>,
@@ -98,51 +99,6 @@ impl Usable {
             Scope::Local => &self.local,
         }
     }
-}
-
-/// Whether an endpoint is ready, and whether it still answers while it terminates. An absent
-/// condition has the API's default: `ready` is true, `serving` equals `ready`, `terminating` is
-/// false (kubernetes.io/docs/concepts/services-networking/endpoint-slices).
-pub fn conditions(endpoint: &Endpoint) -> (bool, bool) {
-    let conditions = endpoint.conditions.as_ref();
-    let ready = conditions.and_then(|c| c.ready).unwrap_or(true);
-    let serving = conditions.and_then(|c| c.serving).unwrap_or(ready);
-    let terminating = conditions.and_then(|c| c.terminating).unwrap_or(false);
-    (ready, serving && terminating)
-}
-
-/// The Service that a slice belongs to; `None` for slices without the label, and for those that
-/// are too large.
-pub(crate) fn service_of(slice: &EndpointSlice) -> Option<(&str, &str)> {
-    let name = slice.metadata.labels.as_ref()?.get(SERVICE_NAME_LABEL)?;
-    if kinds::is_oversized_slice(slice) {
-        return None;
-    }
-    Some((slice.metadata.namespace.as_deref()?, name))
-}
-
-/// The slices of these Services for readers that want each pod once: those of IPv4, or those of
-/// IPv6 when a Service has no others.
-pub fn slices_of<'a>(
-    services: &BTreeSet<(&str, &str)>,
-    slices: impl IntoIterator<Item = &'a EndpointSlice>,
-) -> BTreeMap<(&'a str, &'a str), Vec<&'a EndpointSlice>> {
-    let mut all: BTreeMap<_, Vec<&EndpointSlice>> = BTreeMap::new();
-    if services.is_empty() {
-        return all;
-    }
-    for slice in slices {
-        let is_known = Family::ALL.iter().any(|family| family.as_str() == slice.address_type);
-        let service = service_of(slice).filter(|service| is_known && services.contains(service));
-        service.into_iter().for_each(|service| all.entry(service).or_default().push(slice));
-    }
-    for slices in all.values_mut() {
-        let is_ipv4 = |slice: &&EndpointSlice| slice.address_type == Family::Ipv4.as_str();
-        if slices.iter().any(is_ipv4) {
-            slices.retain(is_ipv4);
-        }
-    }
-    all
 }
 
 /// Groups the endpoints of the facts' family by Service and port, as this node in its zone sees
@@ -192,8 +148,8 @@ fn see(
 }
 
 /// Selects the endpoints that may get traffic: the ready ones or, when none is ready, those that
-/// still answer while they terminate. So the last pod of a Service loses no request while it ends,
-/// as with kube-proxy.
+/// are terminating but still serving. As with kube-proxy, the last pod of a Service then loses no
+/// requests while it terminates.
 pub(crate) fn usable(seen: &[EndpointState]) -> Usable {
     let pick = |want: &dyn Fn(&EndpointState) -> bool| -> BTreeSet<SocketAddr> {
         seen.iter().filter(|s| want(s)).map(|s| s.at).collect()
@@ -209,8 +165,8 @@ pub(crate) fn usable(seen: &[EndpointState]) -> Usable {
     }
 }
 
-/// The hint that decides on this node: the first kind that every ready endpoint has, and by which
-/// one of them is for this node. `None` when all ready endpoints are used.
+/// The hint that applies on this node: the first kind that every ready endpoint has and that
+/// assigns at least one of them to this node. `None` when all ready endpoints are used.
 fn decisive_hint(seen: &[EndpointState]) -> Option<fn(&EndpointState) -> Hint> {
     let ready = || seen.iter().filter(|s| s.ready);
     let kinds: [fn(&EndpointState) -> Hint; 2] = [|s| s.for_node, |s| s.for_zone];

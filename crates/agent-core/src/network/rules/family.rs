@@ -21,7 +21,7 @@ impl Family {
         if address.is_ipv4() { Self::Ipv4 } else { Self::Ipv6 }
     }
 
-    /// The word in EndpointSlices and in `ipFamilies` of Services.
+    /// The name in EndpointSlices and in `ipFamilies` of Services.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ipv4 => "IPv4",
@@ -29,7 +29,7 @@ impl Family {
         }
     }
 
-    /// The word in the rules of nftables.
+    /// The keyword in nftables rules.
     pub(super) fn in_nftables(self) -> &'static str {
         match self {
             Self::Ipv4 => "ip",
@@ -37,7 +37,7 @@ impl Family {
         }
     }
 
-    /// The address without a bit that is set.
+    /// The unspecified (all-zero) address.
     pub(super) fn unspecified(self) -> IpAddr {
         match self {
             Self::Ipv4 => Ipv4Addr::UNSPECIFIED.into(),
@@ -45,7 +45,7 @@ impl Family {
         }
     }
 
-    /// The addresses of groups of receivers.
+    /// The multicast range.
     pub(super) fn multicast(self) -> &'static str {
         match self {
             Self::Ipv4 => "224.0.0.0/4",
@@ -53,8 +53,8 @@ impl Family {
         }
     }
 
-    /// The answer to a packet for a port where nobody listens, in iptables' words. TCP clients of
-    /// IPv6 hear the ICMP answer to their second packet only, after a second.
+    /// The iptables reject type for a packet to a port with no listener. IPv6 TCP clients receive
+    /// the ICMP error only for their second packet, after one second.
     pub(super) fn refusal(self, protocol: &str) -> &'static str {
         match (self, protocol) {
             (Self::Ipv4, _) => "icmp-port-unreachable",

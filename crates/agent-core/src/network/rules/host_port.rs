@@ -6,13 +6,17 @@ use k8s_openapi::api::core::v1::{ContainerPort, Pod, PodStatus};
 use kinds::networking::isolation::addresses_by;
 use model::Cidr;
 
-use super::{Family, Front, UdpFronts, names::in_comment, service::protocol};
+use super::{
+    family::Family,
+    frontend::{Front, UdpFronts, protocol},
+    names::in_comment,
+};
 
 /// A port of a pod that is reachable on its node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostPort {
     pub(super) port: u16,
-    /// The protocol in iptables' words.
+    /// The iptables name of the protocol.
     pub(super) protocol: &'static str,
     /// The address of the node on which the port is open; `None` for all addresses of the family.
     pub(super) address: Option<IpAddr>,
@@ -22,9 +26,9 @@ pub struct HostPort {
     pod: String,
 }
 
-/// The ports that a pod has on its node, once for each address of the pod. A pod without an address
-/// has none, nor has a pod that has ended, because another pod may have its address then. On the
-/// host's network, the ports of the pod are the node's own and need no rules.
+/// The host ports of a pod, once for each of its addresses. A pod without an address has none, nor
+/// does a terminated pod, because its address may have been reused. On the host network, the pod's
+/// ports are the node's own and need no rules.
 pub fn host_ports(pod: &Pod, status: &PodStatus) -> Vec<HostPort> {
     let Some(spec) = &pod.spec else { return vec![] };
     let meta = &pod.metadata;
@@ -40,8 +44,8 @@ pub fn host_ports(pod: &Pod, status: &PodStatus) -> Vec<HostPort> {
 }
 
 impl HostPort {
-    /// `None` when the port is open on addresses of the other family than the pod's `ip` alone: an
-    /// address is only translated into one of its family.
+    /// `None` if the port is open only on addresses of a different family than the pod's `ip`: an
+    /// address can only be translated within its family.
     fn of(port: &ContainerPort, ip: IpAddr, pod: String) -> Option<Self> {
         let number = |port: i32| u16::try_from(port).ok().filter(|port| *port != 0);
         let host_ip = port.host_ip.as_deref().filter(|text| !text.is_empty());
@@ -58,8 +62,8 @@ impl HostPort {
         })
     }
 
-    /// nat `KUBE-HOSTPORTS`. The caller keeps its address, except for the loopback address: a pod
-    /// would send the answer to itself.
+    /// nat `KUBE-HOSTPORTS`. The client address is preserved, except for the loopback address: a
+    /// pod would send the reply to itself.
     pub(super) fn rules(&self) -> Vec<String> {
         let Self { port, protocol, to, .. } = self;
         let on = self.address.map(|ip| format!("-d {} ", Cidr::single(ip))).unwrap_or_default();

@@ -1,19 +1,18 @@
 //! The connections that NetworkPolicies allow, as chains.
 //!
 //! In: the pods of this node with their addresses, and the policies of their namespaces, whose
-//! peers are ranges of addresses (`admission::network`). Out: chains behind `KUBE-POLICY`, which
-//! see each new connection from or to a pod of this node, after the translation of Service
-//! addresses.
+//! peers are address ranges (`admission::network`). Out: chains behind `KUBE-POLICY`, which see
+//! each new connection from or to a pod of this node, after Service addresses are translated.
 //!
-//! | chain | holds |
+//! | chain | contents |
 //! |---|---|
 //! | `KUBE-POLICY` | pods' packets → the next two; absent on a node without policies |
-//! | `KUBE-FROM-PODS`, `KUBE-TO-PODS` | each pod → its chain; unknown addresses are refused |
-//! | `KUBE-POD-…` | the policies that isolate a pod in one direction; last, the refusal |
+//! | `KUBE-FROM-PODS`, `KUBE-TO-PODS` | each pod → its chain; unknown addresses are rejected |
+//! | `KUBE-POD-…` | the policies that isolate a pod in one direction; last, the reject rules |
 //! | `KUBE-NWP-…` | sets a mark on the connections that one policy allows |
 //! | `KUBE-NWX-…` | the same for a range with exceptions |
 //!
-//! The node itself always reaches its pods, as probes must, and so do the proxies for Ingresses of
+//! The node itself can always reach its pods, as probes require, and so can the Ingress proxies of
 //! all nodes.
 
 use std::{collections::BTreeSet, net::IpAddr};
@@ -30,27 +29,30 @@ use model::{Address, Cidr};
 use smol_str::SmolStr;
 
 use super::{
-    Facts, Family, Ruleset, Table, name_servers,
+    facts::Facts,
+    family::Family,
+    frontend::protocol,
+    name_servers,
     names::{hashed, in_comment},
-    service::protocol,
+    ruleset::{Ruleset, Table},
 };
 
 /// The mark of a connection that a policy allows.
 const ALLOWED: &str = "0x10000/0x10000";
 
-/// Takes the mark away.
+/// Clears the mark.
 const CLEAR: &str = "0x0/0x10000";
 
-/// The beginning of the comment of a refusal; the names of the policies follow.
-pub(super) const REFUSED_BY: &str = "refused by";
+/// The prefix of a reject rule's comment; the names of the policies follow.
+pub(super) const REJECT_COMMENT_PREFIX: &str = "refused by";
 
-/// The beginnings of the names of the chains that only some nodes have.
+/// The name prefixes of the chains that only some nodes have.
 const PREFIXES: [&str; 3] = ["KUBE-POD-", "KUBE-NWP-", "KUBE-NWX-"];
 
 /// The chains that a node with policies has.
 const CHAINS: [&str; 3] = ["KUBE-POLICY", "KUBE-FROM-PODS", "KUBE-TO-PODS"];
 
-/// Most names of policies in the comment of a refusal.
+/// Maximum number of policy names in a reject rule's comment.
 const NAMES_MAX: usize = 3;
 
 /// Whether a chain of the filter table belongs to policies.
@@ -81,7 +83,7 @@ struct Allowance {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rule {
     ranges: Option<Vec<Range>>,
-    /// Matches in iptables' words.
+    /// Matches in iptables syntax.
     ports: Option<Vec<String>>,
 }
 
@@ -237,12 +239,12 @@ pub(super) fn put(rules: &mut Ruleset, facts: &Facts<IpAddr>) {
     }
 }
 
-/// Refuses what fits, so that clients need not wait. A TCP client gets a reset: the kernel sends
-/// few of the other answers each second.
+/// Rejects matching packets, so that clients do not have to wait. A TCP client gets a reset,
+/// because the kernel rate-limits the other replies.
 ///
 /// The exception is a client among the `local` pods whose destination was translated. The kernel
-/// sends a reset straight to the client's port of the bridge, without translating it back, so the
-/// client ignores it. An ICMP error is translated back.
+/// sends a reset straight to the client's bridge port, without translating it back, so the client
+/// ignores it. An ICMP error is translated back.
 fn refuse(local: Cidr<IpAddr>, matching: &str) -> [String; 3] {
     [
         format!("-s {local} -m conntrack --ctstate DNAT {matching} -j REJECT"),
@@ -251,9 +253,9 @@ fn refuse(local: Cidr<IpAddr>, matching: &str) -> [String; 3] {
     ]
 }
 
-/// The addresses from which the proxies for Ingresses call pods of other nodes: the gateway of each
-/// node's pods. A policy would otherwise hold on some nodes only, since a node always reaches its
-/// own pods.
+/// The source addresses with which Ingress proxies connect to pods on other nodes: each node's pod
+/// gateway. Otherwise a policy would be enforced on some nodes only, since a node can always reach
+/// its own pods.
 fn gateways(facts: &Facts<IpAddr>) -> String {
     let gateway = facts.pod_cidr.gateway();
     let all = u128::MAX >> (128 - gateway.width());
@@ -278,7 +280,7 @@ fn put_pod(
     }
     let names: Vec<_> = allowances.iter().map(|a| in_comment(&a.policy)).take(NAMES_MAX).collect();
     let refused = format!(
-        "-m mark ! --mark {ALLOWED} -m comment --comment \"{REFUSED_BY} {}\"",
+        "-m mark ! --mark {ALLOWED} -m comment --comment \"{REJECT_COMMENT_PREFIX} {}\"",
         names.join(" ")
     );
     lines.extend(refuse(local, &refused));

@@ -1,8 +1,8 @@
-//! The rules that lead the questions of pods to a name server.
+//! The rules that redirect pods' DNS queries to a name server.
 //!
-//! A pod has two resolvers. The first is the gateway of its node. The second,
-//! [`SECOND_RESOLVER`], leads to the name server of another node, and so answers while the agent of
-//! the pod's node does not run.
+//! A pod has two resolvers. The first is the gateway of its node. The second, [`SECOND_RESOLVER`],
+//! is redirected to the name server of another node, so it responds while the agent on the pod's
+//! node is down.
 
 use std::{
     collections::BTreeSet,
@@ -11,7 +11,7 @@ use std::{
 
 use model::Cidr;
 
-use super::{Facts, Family};
+use super::{facts::Facts, family::Family};
 use crate::network::dns::{DNS_PORT, LISTEN_PORT, SECOND_RESOLVER};
 
 const PROTOCOLS: [&str; 2] = ["udp", "tcp"];
@@ -21,8 +21,8 @@ const PROTOCOLS: [&str; 2] = ["udp", "tcp"];
 pub struct NameServers {
     /// The gateway of the node that is the second resolver; `None` without another ready node.
     pub other: Option<Ipv4Addr>,
-    /// Whether this node's name server is about to stop. The other one then gets all questions, so
-    /// that no pod waits for the timeout of its first resolver.
+    /// Whether this node's name server is about to stop. The other one then gets all queries, so
+    /// that no pod waits for its first resolver to time out.
     pub is_stopping: bool,
 }
 
@@ -56,7 +56,8 @@ pub(super) fn translations(facts: &Facts<IpAddr>) -> Vec<String> {
     let mut rules =
         lead(own, other.filter(|_| facts.name_servers.is_stopping).unwrap_or(own)).to_vec();
     if other.is_some() {
-        // Pods on the host's network ask from an address that the other node may have no route to.
+        // Pods on the host network send queries from an address that the other node may have no
+        // route to.
         let cluster = facts.cluster_cidr;
         rules.push(format!("! -s {cluster} -d {SECOND_RESOLVER}/32 -j KUBE-MARK-MASQ"));
     }
@@ -64,7 +65,7 @@ pub(super) fn translations(facts: &Facts<IpAddr>) -> Vec<String> {
     rules
 }
 
-/// Accepts the questions of other nodes' pods, whatever a firewall of the host says.
+/// Accepts queries from other nodes' pods, regardless of the host firewall.
 pub(super) fn input(facts: &Facts<IpAddr>) -> Vec<String> {
     if facts.family() == Family::Ipv6 {
         return vec![];
@@ -73,8 +74,8 @@ pub(super) fn input(facts: &Facts<IpAddr>) -> Vec<String> {
     to_port(facts.pod_cidr.gateway(), LISTEN_PORT).map(accept).into()
 }
 
-/// Exempts the other node's name server from NetworkPolicies, which do not see questions to the
-/// node's own either.
+/// Exempts the other node's name server from NetworkPolicies, which do not see queries to the
+/// node's own name server either.
 pub(super) fn exemptions(facts: &Facts<IpAddr>) -> Vec<String> {
     let matches = other(facts).into_iter().flat_map(|other| to_port(other, LISTEN_PORT));
     matches.map(|matching| format!("{matching} -j RETURN")).collect()

@@ -6,8 +6,8 @@ use smol_str::{SmolStr, format_smolstr};
 /// RFC 4648 base 32.
 const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
-/// Letters of the hash in a chain name. With the 9 of `KUBE-SVC-`, the name stays below the 28
-/// letters that iptables allows.
+/// Characters of the hash in a chain name. With the 9 of `KUBE-SVC-`, the name stays below the 28
+/// characters that iptables allows.
 const HASH_LETTERS: usize = 16;
 
 /// `prefix` and 16 letters of a hash of the chain's subject: the same names as in kube-proxy.

@@ -1,21 +1,25 @@
-//! What some Services add to a program.
+//! The contribution of some Services to a program.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
 use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};
 
 use super::{
-    Facts, Front, Program, ProxyMode, Ruleset, UdpFronts, endpoints, nftables,
+    endpoints,
+    facts::{Facts, ProxyMode},
+    frontend::{Front, UdpFronts},
+    nftables,
+    ruleset::Ruleset,
     service::{self, Port},
     shared_chains::ServiceRules,
 };
 
-/// What some Services add to a program: those of one name, or all.
+/// The contribution of some Services to a program: those with one name, or all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Part {
     /// The rules in chains of iptables that all Services share.
     pub(super) shared: ServiceRules,
-    /// The chains of iptables that these Services alone have.
+    /// The iptables chains that only these Services use.
     pub(super) chains: Ruleset,
     /// The elements and chains in the table of nftables.
     pub(super) table: nftables::Contents,
@@ -49,19 +53,5 @@ impl Part {
             part.fronts.extend(port.entrances().iter().map(|to| (to.front, port.protocol)));
         }
         part
-    }
-}
-
-impl Program {
-    /// The program of a node whose Services are all in `part`, with the chains that they share.
-    pub(super) fn of(facts: &Facts<IpAddr>, part: Part, shared: &Ruleset) -> Self {
-        let Part { chains: mut rules, mut table, mut udp, .. } = part;
-        rules.add(shared);
-        let has_table = facts.mode == ProxyMode::Nftables;
-        if has_table {
-            nftables::complete(&mut table, facts);
-        }
-        facts.host_ports().for_each(|port| port.put_front(&mut udp));
-        Self { rules, table: has_table.then(|| table.into()), udp }
     }
 }

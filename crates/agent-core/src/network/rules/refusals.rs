@@ -1,23 +1,23 @@
-//! Counts the connections that NetworkPolicies refuse.
+//! Counts the connections that NetworkPolicies reject.
 //!
-//! In: listings of the filter table with the kernel's counts. Out: the refusals by policy. The
-//! kernel begins anew whenever a chain is written, so only increases count.
+//! In: listings of the filter table with the kernel's counters. Out: the rejections by policy. The
+//! kernel resets its counters whenever a chain is written, so only increases are counted.
 
 use std::collections::BTreeMap;
 
-use super::isolation::REFUSED_BY;
+use super::isolation::REJECT_COMMENT_PREFIX;
 
-/// The refused packets of each policy, since the agent started.
+/// The packets rejected by each policy since the agent started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Refusals {
+pub struct RejectCounts {
     /// The last count of each rule.
     last: BTreeMap<String, u64>,
     by_policy: BTreeMap<String, u64>,
 }
 
-impl Refusals {
-    /// Adds the news of a listing of `iptables-save -c`. A refusal counts for each policy that
-    /// isolates the pod, since none of them allows the connection.
+impl RejectCounts {
+    /// Adds the increases in a listing of `iptables-save -c`. A rejection counts for each policy
+    /// that isolates the pod, since none of them allows the connection.
     pub fn add(&mut self, listing: &str) {
         let mut last = BTreeMap::new();
         for line in listing.lines() {
@@ -25,7 +25,8 @@ impl Refusals {
             else {
                 continue;
             };
-            let comment = rule.split('"').nth(1).and_then(|text| text.strip_prefix(REFUSED_BY));
+            let comment =
+                rule.split('"').nth(1).and_then(|text| text.strip_prefix(REJECT_COMMENT_PREFIX));
             let packets = count.split(':').next().and_then(|count| count.parse::<u64>().ok());
             let Some((policies, packets)) = comment.zip(packets) else { continue };
             let before = self.last.get(rule).copied().unwrap_or_default();
@@ -38,7 +39,7 @@ impl Refusals {
         self.last = last;
     }
 
-    /// The refused packets by policy (`shop/deny`).
+    /// The rejected packets by policy (`shop/deny`).
     pub fn by_policy(&self) -> &BTreeMap<String, u64> {
         &self.by_policy
     }
@@ -56,7 +57,7 @@ mod tests {
                  --comment \"refused by {policies}\" -j REJECT\n[9:9] -A KUBE-FORWARD -j ACCEPT\n"
             )
         };
-        let mut refusals = Refusals::default();
+        let mut refusals = RejectCounts::default();
         for (count, policies) in
             [(2, "shop/a shop/b"), (5, "shop/a shop/b"), (1, "shop/a shop/b"), (4, "shop/a")]
         {

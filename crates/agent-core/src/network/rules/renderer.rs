@@ -1,7 +1,7 @@
-//! Renders the programs of a node one after the other.
+//! Renders the programs of a node incrementally.
 //!
-//! In: the cluster's Services and the facts of the node, each time all of them. Out: the same
-//! [`Program`] as by [`build`], but only the Services that changed are rendered. The new program
+//! In: all of the cluster's Services and the facts of the node, on each call. Out: the same
+//! [`Program`] as from [`build`], but only the Services that changed are rendered. The new program
 //! shares the rest with the last one in memory, so that [`diff`](super::diff) does not compare it.
 
 use std::{collections::BTreeMap, net::IpAddr};
@@ -10,13 +10,16 @@ use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};
 use smol_str::SmolStr;
 
 use super::{
-    Facts, Front, Program, ProxyMode, Ruleset, build,
+    facts::{Facts, ProxyMode},
+    frontend::Front,
     part::Part,
+    program::{Program, build},
+    ruleset::Ruleset,
     shared_chains::{self, ServiceRules},
 };
 use crate::network::services::{ServiceObjects, Services};
 
-/// Renders programs for one family, and keeps what stays the same between them.
+/// Renders programs for one family, and caches the unchanged parts between them.
 #[derive(Debug, Default)]
 pub struct Renderer {
     /// The facts on which the parts of Services depend.
@@ -30,7 +33,7 @@ pub struct Renderer {
     /// The parts of all Services; `None` after several Services had the same front, because the
     /// part of one of them replaced that of another.
     sum: Option<Sum>,
-    /// The chains of iptables that all Services share, and the facts that they follow.
+    /// The iptables chains that all Services share, and the facts they were rendered from.
     shared: Option<(Facts<IpAddr>, Ruleset)>,
 }
 
@@ -43,7 +46,7 @@ struct Sum {
 }
 
 impl Renderer {
-    /// The program for these Services. The time follows the number of those that have changed.
+    /// The program for these Services, in time proportional to the number that changed.
     pub fn render(&mut self, facts: &Facts<IpAddr>, services: &Services) -> Program {
         let of_services = facts.of_services();
         if self.facts.as_ref() != Some(&of_services) {
@@ -66,7 +69,7 @@ impl Renderer {
         Program::of(facts, sum.part.clone(), &shared)
     }
 
-    /// Exchanges the part of one Service.
+    /// Replaces the part of one Service.
     fn change(&mut self, before: &Part, after: &Part) {
         if before.shared != after.shared {
             self.shared = None;

@@ -122,7 +122,9 @@ fn write_text(load: &BTreeMap<&ChainKey, &Rules>, stale: &Vec<&ChainKey>) -> Str
             continue;
         }
         let mut line = |line: fmt::Arguments<'_>| {
-            text.write_fmt(line).and_then(|()| text.write_char('\n')).expect("a String grows")
+            text.write_fmt(line)
+                .and_then(|()| text.write_char('\n'))
+                .expect("writing to a String cannot fail")
         };
         line(format_args!("*{table}"));
         // With --noflush, a line with a chain's name creates the chain or empties it.

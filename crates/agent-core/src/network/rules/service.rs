@@ -7,8 +7,9 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use model::{Address, Cidr};
 
 use super::{
-    Family, Front, UdpFronts,
     endpoints::{ByService, Scope, Usable, usable},
+    family::Family,
+    frontend::{Front, UdpFronts, protocol},
 };
 
 /// Default number of seconds for which a client keeps its endpoint (three hours, as in Kubernetes).
@@ -49,23 +50,23 @@ pub(super) struct Outside {
 /// The reason why callers get no endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// No node has an endpoint: callers are refused at once.
+    /// No node has an endpoint: clients are rejected immediately.
     NoEndpoints,
     /// Only other nodes have endpoints, and the policy is Local: packets are dropped, as in
     /// Kubernetes.
     NoLocalEndpoints,
-    /// The Service allows other callers only: the packets of the others are dropped.
+    /// The Service allows only certain clients: packets from all others are dropped.
     OtherCallers,
 }
 
-/// An address and port at which clients reach a Service, and what they find there.
+/// An address and port at which clients reach a Service, and how their traffic is handled.
 #[derive(Clone, Debug)]
 pub(super) struct Entrance<'a> {
     pub(super) front: Front,
     /// The allowed callers; `None` allows all.
     pub(super) from: Option<&'a [Cidr<IpAddr>]>,
-    /// Whether endpoints see the address of a pod that calls. All other callers get their answer
-    /// through this node, and so have its address, except for outsiders.
+    /// Whether endpoints see the address of a client pod. All other clients, except outsiders, get
+    /// their replies through this node and so appear with its address.
     pub(super) pods_keep_address: bool,
     /// The endpoints for callers.
     pub(super) scope: Scope,
@@ -77,7 +78,7 @@ pub(super) struct Entrance<'a> {
 
 impl Outside {
     /// The external addresses of a Service. Source ranges only apply to the addresses from a load
-    /// balancer. A Service that has ranges of the other family alone takes no callers of this one.
+    /// balancer. A Service that only has ranges of the other family accepts no clients of this one.
     fn of(service: &Service, spec: &ServiceSpec, family: Family) -> Vec<Self> {
         if kinds::needs_too_many_rules(service) {
             return vec![];
@@ -160,16 +161,6 @@ fn number(port: i32) -> Option<u16> {
     u16::try_from(port).ok().filter(|port| *port != 0)
 }
 
-/// The protocol in iptables' words; `None` for an unknown protocol.
-pub(super) fn protocol(name: Option<&str>) -> Option<&'static str> {
-    match name {
-        None | Some("" | "TCP") => Some("tcp"),
-        Some("UDP") => Some("udp"),
-        Some("SCTP") => Some("sctp"),
-        Some(_) => None,
-    }
-}
-
 /// Seconds for which a client keeps its endpoint; `None` without session affinity.
 fn affinity(spec: &ServiceSpec) -> Option<i32> {
     let wanted = spec.session_affinity.as_deref() == Some("ClientIP");
@@ -202,7 +193,7 @@ impl<'a> Port<'a> {
     }
 
     /// The same at an address outside the cluster's ranges, which may be open to some callers only.
-    pub(super) fn external_refusal(&self, from: Option<&[Cidr<IpAddr>]>) -> Option<Refusal> {
+    pub(super) fn external_reject_rule(&self, from: Option<&[Cidr<IpAddr>]>) -> Option<Refusal> {
         self.refusal(self.external_local).or(from.map(|_| Refusal::OtherCallers))
     }
 
@@ -223,7 +214,7 @@ impl<'a> Port<'a> {
             pods_keep_address: self.external_local,
             scope: Scope::Cluster,
             has_outsiders: self.external_local,
-            refusal: self.external_refusal(from),
+            refusal: self.external_reject_rule(from),
         };
         let outside = self.outside.iter().map(|Outside { address, from }| {
             external(Front { address: Some(*address), port: self.port }, from.as_deref())

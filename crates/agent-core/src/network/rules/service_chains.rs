@@ -9,13 +9,15 @@ use model::{Address, Cidr};
 use smol_str::SmolStr;
 
 use super::{
-    Facts, Family, Ruleset, Table,
+    facts::Facts,
+    family::Family,
     names::{hashed, in_comment},
+    ruleset::{Ruleset, Table},
     service::{Outside, Port, Refusal},
 };
 
 impl Refusal {
-    /// The words of the rule's comment, and its target.
+    /// The text of the rule's comment, and its target.
     fn rule(self, family: Family, protocol: &str) -> (&'static str, String) {
         match self {
             Refusal::NoEndpoints => {
@@ -46,8 +48,8 @@ impl Port<'_> {
         )
     }
 
-    /// nat `KUBE-SERVICES`. The rules do not depend on the endpoints, so that a started or ended
-    /// pod does not rewrite this chain, the longest of all.
+    /// nat `KUBE-SERVICES`. The rules do not depend on the endpoints, so that starting or stopping
+    /// a pod does not rewrite this chain, the longest of all.
     pub(super) fn cluster_ip_rules(&self) -> Vec<String> {
         let (matching, chain) = (self.matching(self.port, "cluster IP"), self.internal_chain());
         let rule = |ip: &IpAddr| format!("-d {} {matching} -j {chain}", Cidr::single(*ip));
@@ -75,10 +77,10 @@ impl Port<'_> {
     /// filter `KUBE-EXTERNAL-SERVICES`: a packet that was not translated comes from a caller that
     /// is not allowed, or the Service has no endpoints. In both cases it must not reach a program
     /// on the node.
-    pub(super) fn outside_refusals(&self) -> Vec<String> {
+    pub(super) fn external_reject_rules(&self) -> Vec<String> {
         let refuse = |Outside { address, from }: &Outside| {
             let (words, verdict) =
-                self.external_refusal(from.as_deref())?.rule(self.family, self.protocol);
+                self.external_reject_rule(from.as_deref())?.rule(self.family, self.protocol);
             let matching = self.matching(self.port, words);
             Some(format!("-d {} {matching} -j {verdict}", Cidr::single(*address)))
         };
@@ -98,9 +100,9 @@ impl Port<'_> {
         ]
     }
 
-    /// filter `KUBE-SERVICES`: without any endpoint, calls are refused at once. With the policy
-    /// Local and endpoints only on other nodes, the packets are dropped, as in Kubernetes.
-    pub(super) fn cluster_ip_refusals(&self) -> Vec<String> {
+    /// filter `KUBE-SERVICES`: without any endpoint, connections are rejected immediately. With the
+    /// policy Local and endpoints only on other nodes, the packets are dropped, as in Kubernetes.
+    pub(super) fn cluster_ip_rejects(&self) -> Vec<String> {
         let Some(refusal) = self.refusal(self.internal_local) else { return vec![] };
         let (words, target) = refusal.rule(self.family, self.protocol);
         let matching = self.matching(self.port, words);
@@ -110,7 +112,7 @@ impl Port<'_> {
 
     /// filter `KUBE-EXTERNAL-SERVICES`: packets that were not translated still have the node's own
     /// address.
-    pub(super) fn node_port_refusals(&self) -> Vec<String> {
+    pub(super) fn node_port_rejects(&self) -> Vec<String> {
         let (Some(port), Some(refusal)) = (self.node_port, self.refusal(self.external_local))
         else {
             return vec![];
@@ -148,7 +150,7 @@ impl Port<'_> {
         }
     }
 
-    /// Callers from outside the pod network must get their answer from this node.
+    /// Clients outside the pod network must get their replies from this node.
     fn masquerade(&self, facts: &Facts<IpAddr>) -> Vec<String> {
         let (cluster, matching) = (facts.cluster_cidr, self.matching(self.port, "from outside"));
         let rule = |ip: &IpAddr| {

@@ -8,7 +8,12 @@ use std::{
 use model::Cidr;
 
 use super::{
-    Facts, Family, HOST_PORTS, HostPort, ProxyMode, Ruleset, Table, isolation, name_servers,
+    facts::{Facts, ProxyMode},
+    family::Family,
+    fixed_chains::HOST_PORTS,
+    host_port::HostPort,
+    isolation, name_servers,
+    ruleset::{Ruleset, Table},
     service::Port,
 };
 use crate::network::{
@@ -22,15 +27,15 @@ const MASQUERADE_MARK: &str = "0x4000/0x4000";
 /// The names of the WireGuard devices, as iptables matches them.
 const ENCRYPTED_DEVICES: &str = "podwg+";
 
-/// What the ports of Services add to the chains that all Services share.
+/// The rules that Service ports add to the shared chains.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ServiceRules {
     cluster_ips: Vec<String>,
     outside: Vec<String>,
     node_ports: Vec<String>,
-    cluster_ip_refusals: Vec<String>,
-    outside_refusals: Vec<String>,
-    node_port_refusals: Vec<String>,
+    cluster_ip_rejects: Vec<String>,
+    external_reject_rules: Vec<String>,
+    node_port_rejects: Vec<String>,
     /// The addresses of the endpoints on this node.
     local: BTreeSet<IpAddr>,
 }
@@ -42,9 +47,9 @@ impl ServiceRules {
             cluster_ips: all(Port::cluster_ip_rules),
             outside: all(Port::outside_rules),
             node_ports: all(Port::node_port_rules),
-            cluster_ip_refusals: all(Port::cluster_ip_refusals),
-            outside_refusals: all(Port::outside_refusals),
-            node_port_refusals: all(Port::node_port_refusals),
+            cluster_ip_rejects: all(Port::cluster_ip_rejects),
+            external_reject_rules: all(Port::external_reject_rules),
+            node_port_rejects: all(Port::node_port_rejects),
             local: ports.iter().flat_map(|p| &p.endpoints.local).map(SocketAddr::ip).collect(),
         }
     }
@@ -72,8 +77,8 @@ pub(super) fn render(facts: &Facts<IpAddr>, services: ServiceRules) -> Ruleset {
     rules.put(Table::Nat, "KUBE-MARK-MASQ", vec![format!("-j MARK --set-xmark {MASQUERADE_MARK}")]);
     rules.put(Table::Nat, "KUBE-HAIRPIN", hairpin(facts, services.local));
     rules.put(Table::Nat, "KUBE-POSTROUTING", postrouting(facts));
-    rules.put(Table::Filter, "KUBE-SERVICES", services.cluster_ip_refusals);
-    let refusals = [services.outside_refusals, loopback(facts), services.node_port_refusals];
+    rules.put(Table::Filter, "KUBE-SERVICES", services.cluster_ip_rejects);
+    let refusals = [services.external_reject_rules, loopback(facts), services.node_port_rejects];
     rules.put(Table::Filter, "KUBE-EXTERNAL-SERVICES", refusals.concat());
     rules.put(Table::Filter, "KUBE-FORWARD", forward(facts));
     isolation::put(&mut rules, facts);
@@ -85,18 +90,18 @@ pub(super) fn render(facts: &Facts<IpAddr>, services: ServiceRules) -> Ruleset {
     rules
 }
 
-/// All packets that arrive at the node. Those that must be encrypted and are not end here. Docker
-/// 28 drops, in `raw`, packets from other hosts to the addresses of its bridges; accepting them
-/// here only ends this table, and the filter table still decides.
+/// All packets that arrive at the node. Those that should be encrypted but are not are dropped
+/// here. Docker 28 drops, in `raw`, packets from other hosts to the addresses of its bridges;
+/// accepting them here only skips the rest of this table, and the filter table still decides.
 fn arrivals(facts: &Facts<IpAddr>) -> Vec<String> {
     let drop = |pods: &Cidr<IpAddr>| format!("-s {pods} ! -i {ENCRYPTED_DEVICES} -j DROP");
     let accept = format!("-d {} -j ACCEPT", facts.pod_cidr);
     facts.encrypted.iter().map(drop).chain([accept]).chain(untracked(facts, "--dst-type")).collect()
 }
 
-/// Keeps the tunnel's own packets out of connection tracking. No answer comes to their source port,
-/// so each of them would count as a new connection and pass all rules for those, and each
-/// connection of pods would take three entries. `side` is the address that must be this node's.
+/// Keeps the tunnel's own packets out of connection tracking. No reply is sent to their source
+/// port, so each of them would count as a new connection and traverse all rules for those, and each
+/// pod connection would take three entries. `side` is the address that must be this node's.
 fn untracked(facts: &Facts<IpAddr>, side: &str) -> Option<String> {
     let ours = format!("-p udp -m udp --dport {TUNNEL_PORT} -m addrtype {side} LOCAL");
     facts
@@ -107,13 +112,13 @@ fn untracked(facts: &Facts<IpAddr>, side: &str) -> Option<String> {
 }
 
 /// Packets to 127.0.0.0/8 that do not come from this node. Node ports on 127.0.0.1 need
-/// `route_localnet`; without this rule, that setting would open programs on the loopback address to
-/// the neighbours (CVE-2020-8558).
+/// `route_localnet`; without this rule, that setting would expose processes on the loopback address
+/// to neighbors (CVE-2020-8558).
 const MARTIANS: &str = "! -s 127.0.0.0/8 -d 127.0.0.0/8 \
      -m conntrack ! --ctstate RELATED,ESTABLISHED,DNAT -j DROP";
 
-/// Ends the way of packets to ::1 before the ports of Services and pods: the kernel sends no such
-/// packet to another address. What `route_localnet` allows for IPv4, there is not for IPv6.
+/// Excludes packets to ::1 from the Service and host port rules: the kernel never sends such a
+/// packet to another address. IPv6 has no equivalent of `route_localnet`.
 fn loopback(facts: &Facts<IpAddr>) -> Vec<String> {
     match facts.family() {
         Family::Ipv4 => vec![],
@@ -121,8 +126,7 @@ fn loopback(facts: &Facts<IpAddr>) -> Vec<String> {
     }
 }
 
-/// Accepts the packets by which neighbours find each other's link addresses. IPv4 has ARP for that,
-/// which iptables does not see.
+/// Accepts neighbor discovery packets. IPv4 uses ARP instead, which iptables does not see.
 fn discovery(facts: &Facts<IpAddr>) -> Vec<String> {
     let accept = |kind: &str| format!("-p ipv6-icmp -m icmp6 --icmpv6-type {kind} -j ACCEPT");
     match facts.family() {
@@ -141,9 +145,9 @@ fn node_port_jumps(addresses: &[Cidr<IpAddr>]) -> Vec<String> {
     }
 }
 
-/// One rule for each endpoint among this node's pods: without it, the answer of a pod to itself
-/// would never pass the node, and so never be translated back. Only pods on the same node can reach
-/// themselves, so the list is short.
+/// One rule for each endpoint among this node's pods: without it, a pod's reply to itself would
+/// never pass through the node, and so never be translated back. Only pods on the same node can
+/// reach themselves, so the list is short.
 fn hairpin(facts: &Facts<IpAddr>, endpoints: BTreeSet<IpAddr>) -> Vec<String> {
     let local = endpoints.into_iter().chain(facts.host_ports().map(HostPort::ip));
     let pods: BTreeSet<IpAddr> = local.filter(|ip| facts.pod_cidr.contains(*ip)).collect();
@@ -167,10 +171,10 @@ fn postrouting(facts: &Facts<IpAddr>) -> Vec<String> {
     ]
 }
 
-/// The packets for the node itself that the cluster needs: names and Services whose endpoints are
-/// on the node, such as the API, and the tunnel. Firewalls such as ufw drop everything that is not
-/// allowed. The tunnel takes packets of the cluster's nodes alone: a stranger could send in a pod's
-/// name.
+/// The packets to the node itself that the cluster needs: DNS, Services whose endpoints are on the
+/// node, such as the API, and the tunnel. Firewalls such as ufw drop everything that is not
+/// allowed. The tunnel accepts packets only from the cluster's nodes: another host could spoof a
+/// pod's address.
 fn input(facts: &Facts<IpAddr>) -> Vec<String> {
     let (pods, cluster, gateway) = (facts.pod_cidr, facts.cluster_cidr, facts.pod_cidr.gateway());
     let family = facts.family();
@@ -187,13 +191,13 @@ fn input(facts: &Facts<IpAddr>) -> Vec<String> {
         let nodes = nodes.iter().filter(|node| Family::of(**node) == family);
         let nodes: Vec<_> = nodes.map(|node| Cidr::single(*node)).collect();
         rules.extend(nodes.iter().map(|node| format!("-s {node} {tunnel} ACCEPT")));
-        // The device listens at an address of the nodes' family alone.
+        // The device listens only on an address of the nodes' family.
         if !nodes.is_empty() || family == Family::Ipv4 {
             rules.push(format!("{tunnel} DROP"));
         }
     }
     if !facts.encrypted.is_empty() {
-        // WireGuard itself drops the packets of strangers.
+        // WireGuard itself drops packets from unknown peers.
         let open = |slot: Slot| format!("-p udp -m udp --dport {} -j ACCEPT", slot.port());
         rules.extend(Slot::ALL.map(open));
     }
@@ -208,7 +212,7 @@ fn forward(facts: &Facts<IpAddr>) -> Vec<String> {
     let mut rules = discovery(facts);
     rules.push("-m conntrack --ctstate INVALID -j DROP".to_owned());
     if facts.isolation.is_some() {
-        // A connection is judged once, by its first packet.
+        // A connection is evaluated once, on its first packet.
         rules.push("-m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT".to_owned());
         // Only the node itself has this address, and its own packets do not come here.
         rules.push(format!("-s {} -j DROP", Cidr::single(facts.pod_cidr.gateway())));

@@ -7,7 +7,7 @@ use std::{
 
 use imbl::ordmap::DiffItem;
 
-use super::{Front, UdpFronts};
+use super::frontend::{Front, UdpFronts};
 
 /// UDP entries to drop. Otherwise a client that keeps its socket would still send to a deleted pod,
 /// or would miss a Service that now has endpoints (kubernetes/kubernetes#126130, #139628).
@@ -22,7 +22,7 @@ pub struct StaleFlow {
 
 /// The entries to drop after the rules changed from `old` to `new`: those of removed endpoints
 /// (also when the whole Service was deleted), and those of front ends that got their first
-/// endpoint. TCP entries are kept: TCP connections end by themselves, and dropping the entries
+/// endpoint. TCP entries are kept: TCP connections terminate on their own, and dropping the entries
 /// would break those that are closing.
 pub fn stale(old: &UdpFronts, new: &UdpFronts) -> Vec<StaleFlow> {
     let mut flows = vec![];
@@ -43,15 +43,16 @@ pub fn stale(old: &UdpFronts, new: &UdpFronts) -> Vec<StaleFlow> {
     flows
 }
 
-/// Most lines of `conntrack -L` output that are read; more than a full table of 262,144 entries.
+/// Maximum lines of `conntrack -L` output that are read; more than a full table of 262,144 entries.
 const ENTRIES_MAX: usize = 300_000;
 
 /// The entries to drop when the earlier rules are unknown, as after a restart of the agent.
 /// `listing` is the output of `conntrack -L -p udp`. An entry is stale when its client sent to one
-/// of the front ends in `now`, but the answer comes from an address that is not an endpoint of it.
+/// of the front ends in `now`, but the reply comes from an address that is not one of its
+/// endpoints.
 ///
-/// For a node port, only translated entries count: otherwise a process of the node itself answers
-/// at that port.
+/// For a node port, only translated entries are considered: otherwise a process on the node itself
+/// serves that port.
 pub fn stale_entries(listing: &str, now: &UdpFronts) -> Vec<StaleFlow> {
     let mut flows: Vec<StaleFlow> =
         listing.lines().take(ENTRIES_MAX).filter_map(|line| stale_entry(line, now)).collect();
@@ -79,8 +80,8 @@ fn stale_entry(line: &str, now: &UdpFronts) -> Option<StaleFlow> {
     };
     let endpoint = SocketAddr::new(answered_by, answering_port);
     let live = behind.contains(&endpoint);
-    // A front end without endpoints gives no answers: its untranslated entries do no harm until it
-    // has an endpoint.
+    // A front end without endpoints sends no replies: its untranslated entries are harmless until
+    // it has an endpoint.
     let harmless = live || behind.is_empty() && answered_by == sent_to;
     (!harmless).then_some(StaleFlow { front, endpoint: Some(endpoint) })
 }

@@ -5,7 +5,11 @@ mod isolation;
 mod nftables;
 mod renderer;
 
+use std::net::IpAddr;
+
 use expect_test::{Expect, expect};
+use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};
+use model::NodeName;
 use serde_json::{Value, json};
 
 use super::*;

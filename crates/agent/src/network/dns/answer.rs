@@ -1,4 +1,4 @@
-//! Composes the answer to a question: from the zone, from what resolvers answered, and from both
+//! Builds the response to a query: from the zone, from upstream resolvers' responses, or from both
 //! when a pod searches for a short name.
 
 use std::{
@@ -29,18 +29,18 @@ use super::{
     reply::Reply,
 };
 
-/// Answers questions.
+/// Answers queries.
 pub(super) struct NameServer {
     names: watch::Sender<Names>,
     forwarder: Arc<Forwarder>,
     context: Arc<Context>,
 }
 
-/// The cluster's names, and the resolvers for others.
+/// The cluster's DNS zone, and the resolvers for other names.
 #[derive(Default)]
 pub(super) struct Names {
     zone: Arc<Zone>,
-    /// The record that sets how long a client may remember that something is missing (RFC 2308).
+    /// The record that sets the TTL for negative caching (RFC 2308).
     soa: Option<Record>,
     resolvers: Resolvers,
 }
@@ -55,11 +55,11 @@ impl Names {
     }
 }
 
-/// What resolvers answered during one search; `None` when none of them did.
+/// The resolvers' responses during one search; `None` when no resolver responded.
 type ResolverAnswers = BTreeMap<Lookup, Option<PackedAnswer>>;
 
-/// Reads a question. One that cannot be read becomes a message without a question, which
-/// [`NameServer`] refuses. `None` is a packet that nobody may answer, such as an answer.
+/// Parses a query. A malformed one becomes a message without a question, which [`NameServer`]
+/// rejects. Returns `None` for a packet that must not be answered, such as a response.
 pub(super) fn read_request(packet: &[u8]) -> Option<Message> {
     let message = Message::from_vec(packet).ok().or_else(|| {
         let header = Header::read(&mut BinDecoder::new(packet)).ok()?.metadata;
@@ -95,17 +95,17 @@ impl NameServer {
         }
     }
 
-    /// Memory for the answers of one socket.
+    /// A cache for the responses of one socket.
     pub(super) fn recent_answers(&self) -> RecentAnswers {
         RecentAnswers::new(self.names.subscribe(), self.context.clone())
     }
 
-    /// The answer, if no resolver has to be asked for it.
+    /// The response, if no resolver has to be queried for it.
     pub(super) fn reply_at_once(&self, request: &Message, client: IpAddr) -> Option<Reply> {
         self.try_reply(request, client, &ResolverAnswers::new()).ok()
     }
 
-    /// The answer, for which resolvers are asked where necessary.
+    /// The response; queries resolvers where necessary.
     pub(super) async fn reply(&self, request: &Message, client: IpAddr) -> Reply {
         let mut resolved = ResolverAnswers::new();
         loop {
@@ -123,7 +123,7 @@ impl NameServer {
         self.names.borrow().resolvers.of(lookup.name()).to_vec()
     }
 
-    /// The packet with a reply, which is counted.
+    /// Encodes a reply as a packet, and counts it.
     pub(super) fn finish(
         &self,
         request: &Message,
@@ -134,7 +134,7 @@ impl NameServer {
         reply.packet(request, bytes_max.into())
     }
 
-    /// Answers from the zone and the answers of resolvers. `Err` is a question that a resolver must
+    /// Answers from the zone and the resolvers' responses. `Err` is a query that a resolver must
     /// answer first.
     fn try_reply(
         &self,
@@ -164,9 +164,9 @@ impl NameServer {
         self.compose(&names, query, answer, resolved)
     }
 
-    /// The answer for the name that a pod finds in the end, when `query` is the first question of
-    /// its search. It has the form of an alias, which glibc and musl follow. `None` when the pod
-    /// finds nothing, or a resolver fails: then the pod goes on by itself.
+    /// The answer for the name that a pod's search would eventually find, when `query` is the first
+    /// query of that search. It is returned as an alias, which glibc and musl follow. `None` when
+    /// the search finds nothing or a resolver fails: the pod then continues the search itself.
     fn search(
         &self,
         names: &Names,
@@ -181,7 +181,7 @@ impl NameServer {
             if answer == Answer::NoName {
                 continue;
             }
-            // A name that is too long is left out by the pod too.
+            // The pod also skips a name that is too long.
             let Some(name) = name(&other) else { continue };
             let other = Query::query(name.clone(), query.query_type());
             let reply = self.compose(names, &other, answer, resolved)?;
@@ -194,7 +194,7 @@ impl NameServer {
         Ok(None)
     }
 
-    /// The reply with the answer of the zone, or with that of a resolver for other names.
+    /// The reply with the response of the zone, or with that of a resolver for other names.
     fn compose(
         &self,
         names: &Names,
@@ -215,7 +215,7 @@ impl NameServer {
         }
     }
 
-    /// The answer of a resolver, from now or from the cache.
+    /// A resolver's response, fresh or cached.
     fn look_up(&self, query: &Query, resolved: &ResolverAnswers) -> Result<Reply, Lookup> {
         let lookup = Lookup::new(&query.name().to_ascii(), query.query_type().into());
         let answer = match resolved.get(&lookup) {
@@ -226,8 +226,8 @@ impl NameServer {
         Ok(answer.and_then(|answer| answer.unpack()).unwrap_or_else(failed))
     }
 
-    /// The answer for an ExternalName: the alias, and the addresses of its target. When the target
-    /// is an alias too, it is not followed, so that a cycle of aliases ends.
+    /// The response for an ExternalName: the alias, and the addresses of its target. When the
+    /// target is an alias too, it is not followed, so that a cycle of aliases ends.
     fn follow(
         &self,
         names: &Names,
@@ -256,8 +256,8 @@ fn question(kind: RecordType) -> Question {
     }
 }
 
-/// A complete name; `None` for a name that DNS does not allow (a label over 63 bytes, or a name
-/// over 255), which validated objects never have.
+/// A fully qualified name; `None` for a name that DNS does not allow (a label over 63 bytes, or a
+/// name over 255), which validated objects never have.
 fn name(text: &str) -> Option<Name> {
     Name::from_ascii(format!("{text}.")).ok()
 }

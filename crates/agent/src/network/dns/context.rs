@@ -1,5 +1,5 @@
-//! What outlives a name server that starts again: the search paths of the node's pods, and the
-//! counts for metrics.
+//! State that survives a restart of the DNS server: the search paths of the node's pods, and the
+//! counters for metrics.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use agent_core::network::dns::SearchPath;
 use hickory_proto::op::ResponseCode;
 use tokio::sync::watch;
 
-/// The search paths of the node's pods, and the counts of answers.
+/// The search paths of the node's pods, and the counts of responses.
 #[derive(Debug, Default)]
 pub struct Context {
     paths: watch::Sender<BTreeMap<Ipv4Addr, SearchPath>>,
@@ -19,15 +19,15 @@ pub struct Context {
     failures: AtomicU64,
 }
 
-/// The origin of an answer.
+/// The origin of a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Source {
     /// The cluster's own names.
     #[default]
     Cluster,
-    /// An answer that a resolver gave before.
+    /// A cached response from a resolver.
     Cache,
-    /// Such an answer whose time is over, because no resolver answers.
+    /// An expired cached response, served because no resolver responds.
     Stale,
     /// A resolver.
     Resolver,
@@ -36,12 +36,12 @@ pub(super) enum Source {
 const SOURCES: [&str; 4] = ["cluster", "cache", "stale", "resolver"];
 const RESULTS: [&str; 3] = ["found", "missing", "failed"];
 
-/// The counts of a name server since the agent started.
+/// The counts of a DNS server since the agent started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Answers by their source and result.
     pub answers: Vec<(&'static str, &'static str, u64)>,
-    /// Questions that a resolver did not answer or refused.
+    /// Queries that a resolver did not answer or rejected.
     pub failures: u64,
 }
 
@@ -60,7 +60,7 @@ impl Context {
         self.paths.subscribe()
     }
 
-    /// The present counts.
+    /// The current counts.
     pub fn counts(&self) -> Counts {
         let row = |(source, row): (&'static str, &[AtomicU64; RESULTS.len()])| {
             let count = |(result, count): (&'static str, &AtomicU64)| {
@@ -74,7 +74,7 @@ impl Context {
         }
     }
 
-    /// What `use_path` makes of the search path of a pod; `None` when no pod has the address.
+    /// Applies `use_path` to the search path of a pod; `None` when no pod has the address.
     pub(super) fn with_path<T>(
         &self,
         client: IpAddr,

@@ -1,7 +1,7 @@
-//! Looks up names at the resolvers, and remembers their answers.
+//! Forwards queries to upstream resolvers and caches their responses.
 //!
-//! `agent_core::network::dns` decides how long an answer lives and in which order resolvers are
-//! asked. Clients that wait for the same answer share one question.
+//! `agent_core::network::dns` decides how long a response is cached and in which order resolvers
+//! are queried. Clients that wait for the same response share one query.
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use agent_core::network::dns::{Cache, Lookup, STALE_TTL_SECONDS, SilentResolvers, lifetime};
+use agent_core::network::dns::{Cache, Lookup, STALE_TTL_SECONDS, UnresponsiveResolvers, lifetime};
 use futures_util::{
     FutureExt, StreamExt,
     future::{BoxFuture, Shared},
@@ -29,19 +29,19 @@ use super::{
     resolver,
 };
 
-/// Most names that resolvers are asked for at the same time; clients of further names get SERVFAIL,
-/// so that they ask again. Each needs a socket and a few KiB.
+/// Maximum number of concurrent upstream lookups; clients that need further lookups get SERVFAIL,
+/// so that they retry. Each needs a socket and a few KiB.
 const LOOKUPS_MAX: usize = 256;
 
-/// The time that resolvers have when there is an answer whose time is over (RFC 8767, section 5).
+/// How long to wait for resolvers when an expired response is available (RFC 8767, section 5).
 const STALE_AFTER: Duration = Duration::from_millis(1_800);
 
-/// Asks resolvers.
+/// Queries resolvers.
 pub(super) struct Forwarder {
     memory: Mutex<Memory>,
     places: Arc<Semaphore>,
     context: Arc<Context>,
-    /// The time that a resolver has for an answer.
+    /// The timeout for a resolver's response.
     deadline: Duration,
     epoch: Instant,
 }
@@ -49,14 +49,15 @@ pub(super) struct Forwarder {
 #[derive(Default)]
 struct Memory {
     cache: Cache,
-    silent: SilentResolvers,
-    /// The questions that resolvers are asked now.
+    silent: UnresponsiveResolvers,
+    /// The upstream queries in flight.
     running: BTreeMap<Lookup, RunningLookup>,
 }
 
 type RunningLookup = Shared<BoxFuture<'static, Option<Arc<[u8]>>>>;
 
-/// An answer of a resolver in its bytes, which need a fraction of the memory of its records.
+/// A resolver's response in wire format, which needs a fraction of the memory of its parsed
+/// records.
 #[derive(Clone, Debug)]
 pub(super) struct PackedAnswer {
     bytes: Arc<[u8]>,
@@ -64,10 +65,10 @@ pub(super) struct PackedAnswer {
     source: Source,
 }
 
-/// The result of one round of questions.
+/// The result of one round of queries.
 enum Round {
     Answer(Message),
-    /// A resolver answered that it cannot help.
+    /// A resolver responded with an error.
     Refusal,
     Silence,
 }
@@ -91,20 +92,20 @@ impl Forwarder {
         Timestamp(i64::try_from(self.epoch.elapsed().as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// Forgets all answers, and which resolvers were silent.
+    /// Clears the cache and the record of unresponsive resolvers.
     pub(super) fn forget(&self) {
         let mut memory = self.memory();
         (memory.cache, memory.silent) = Default::default();
     }
 
-    /// An answer from the cache whose time is not over.
+    /// A cached response that has not expired.
     pub(super) fn cached(&self, lookup: &Lookup) -> Option<PackedAnswer> {
         let found = self.memory().cache.get(lookup, self.now()).filter(|found| found.is_fresh)?;
         let (bytes, age_seconds) = (found.answer, found.age_seconds);
         Some(PackedAnswer { bytes, age_seconds, source: Source::Cache })
     }
 
-    /// The answer of the resolvers; an older one when they have none; `None` without either.
+    /// The resolvers' response, or a stale one if they give none; `None` if there is neither.
     pub(super) async fn look_up(
         self: &Arc<Self>,
         lookup: &Lookup,
@@ -124,7 +125,7 @@ impl Forwarder {
             (self.run(&mut memory, lookup, resolvers), older, are_silent)
         };
         let bytes = match older {
-            // The lookup is a task of its own, and still refreshes the cache.
+            // The lookup runs in its own task, and still refreshes the cache.
             Some(_) if are_silent => None,
             Some(_) => timeout(STALE_AFTER, running).await.unwrap_or(None),
             None => running.await,
@@ -134,14 +135,14 @@ impl Forwarder {
         new.or(older)
     }
 
-    /// Joins the clients that wait for an answer, or begins to ask for it.
+    /// Joins a lookup in flight, or starts a new one.
     fn run(
         self: &Arc<Self>,
         memory: &mut Memory,
         lookup: &Lookup,
         resolvers: &[SocketAddr],
     ) -> RunningLookup {
-        // A question that has ended but is still here has panicked.
+        // A lookup that has finished but is still listed has panicked.
         if let Some(running) = memory.running.get(lookup).filter(|run| run.peek().is_none()) {
             return running.clone();
         }
@@ -188,8 +189,8 @@ impl Forwarder {
         }
     }
 
-    /// Asks several resolvers and takes the first answer. The others are still heard, because they
-    /// may have been silent before.
+    /// Queries several resolvers and uses the first response. Later responses are still received,
+    /// because their resolvers may have been unresponsive before.
     async fn query_concurrently(
         self: &Arc<Self>,
         lookup: &Lookup,
@@ -219,7 +220,7 @@ impl Forwarder {
                 }
             },
             Ok(Err(cause)) => {
-                tracing::debug!("ask {resolver}: {cause}");
+                tracing::debug!("cannot query {resolver}: {cause}");
                 Round::Silence
             }
             Err(_) => Round::Silence,
@@ -230,16 +231,16 @@ impl Forwarder {
         let answered = !matches!(result, Round::Silence);
         if self.memory().silent.put(resolver, answered, self.now()) {
             match answered {
-                true => tracing::info!("the resolver {resolver} answers again"),
-                false => tracing::warn!("the resolver {resolver} does not answer"),
+                true => tracing::info!("resolver {resolver} is responding again"),
+                false => tracing::warn!("resolver {resolver} is not responding"),
             }
         }
         result
     }
 }
 
-/// The answer as it is kept: without what concerns only the question, and with the seconds for
-/// which it may be used.
+/// Packs a response for the cache, without the query-specific parts, and returns it with its TTL in
+/// seconds.
 fn pack(mut answer: Message, kind: RecordType) -> Option<(Arc<[u8]>, u32)> {
     let is_wanted = |found: RecordType| found == kind || kind == RecordType::ANY;
     let is_missing = !answer.answers.iter().any(|record| is_wanted(record.record_type()));
@@ -258,7 +259,7 @@ fn pack(mut answer: Message, kind: RecordType) -> Option<(Arc<[u8]>, u32)> {
 }
 
 impl PackedAnswer {
-    /// The records with what is left of their time.
+    /// The records with their remaining TTL.
     pub(super) fn unpack(&self) -> Option<Reply> {
         let mut message = Message::from_vec(&self.bytes).ok()?;
         let sections = [&mut message.answers, &mut message.authorities, &mut message.additionals];
@@ -304,7 +305,7 @@ mod tests {
         let an_hour_ago = forwarder.now().plus_seconds(-3_600);
         forwarder.memory().cache.put(lookup.clone(), bytes, seconds, an_hour_ago);
         assert!(forwarder.cached(&lookup).is_none());
-        // The resolver is known to be silent: the client does not wait for it.
+        // The resolver is known to be unresponsive, so the client does not wait for it.
         let old = forwarder.look_up(&lookup, &resolvers).now_or_never().unwrap().unwrap();
         let reply = old.unpack().unwrap();
         assert_eq!((reply.source, reply.answers[0].ttl), (Source::Stale, STALE_TTL_SECONDS));

@@ -1,4 +1,4 @@
-//! Feeds damaged packets and names to the name server. No socket is opened.
+//! Feeds malformed packets and names to the DNS server. No socket is opened.
 
 #[path = "../../../../../tests/fuzz/engine.rs"]
 mod engine;
@@ -20,8 +20,8 @@ use super::{
 
 const CLIENT: Ipv4Addr = Ipv4Addr::new(10, 244, 1, 5);
 
-/// Most bytes of an answer to a client that states no size.
-const ANSWER_BYTES_MAX: u16 = 512;
+/// Maximum size of a response to a client that advertises no buffer size.
+const RESPONSE_BYTES_MAX: u16 = 512;
 
 const NAMES: [&str; 8] = [
     "web.shop.svc.cluster.local.",
@@ -67,13 +67,13 @@ fn question(name: Name, kind: RecordType) -> Message {
     message
 }
 
-/// Answers a request, unless that needs a resolver; returns whether the answer has records.
+/// Answers a request, unless that needs a resolver; returns whether the response has records.
 fn has_records(server: &NameServer, request: &Message) -> bool {
     let Some(reply) = server.reply_at_once(request, CLIENT.into()) else { return false };
-    let Ok(packet) = server.finish(request, reply, ANSWER_BYTES_MAX) else { return false };
+    let Ok(packet) = server.finish(request, reply, RESPONSE_BYTES_MAX) else { return false };
     assert_eq!(packet[..2], request.metadata.id.to_be_bytes());
     assert!(read_request(&packet).is_none(), "two servers would answer each other for ever");
-    assert!(packet.len() <= ANSWER_BYTES_MAX.into() || request.queries.len() > 1);
+    assert!(packet.len() <= RESPONSE_BYTES_MAX.into() || request.queries.len() > 1);
     Message::from_vec(&packet).is_ok_and(|answer| !answer.answers.is_empty())
 }
 

@@ -1,9 +1,8 @@
-//! The name server of a node.
+//! The DNS server of a node.
 //!
-//! In: questions over UDP and TCP, at an address of the node itself. Out: answers from the agent's
-//! own copy of the [`Zone`], and for other names those of resolvers (`forward`). The name server
-//! also answers when all servers are down. `agent::network::proxy` replaces the zone and the
-//! resolvers.
+//! In: queries over UDP and TCP, at an address of the node itself. Out: responses from the agent's
+//! own copy of the [`Zone`], or from resolvers for other names (`forward`). The DNS server keeps
+//! working when all servers are down. `agent::network::proxy` replaces the zone and the resolvers.
 
 mod answer;
 mod context;
@@ -38,23 +37,23 @@ pub use context::{Context, Counts};
 use reply::Reply;
 use resolver::UDP_BYTES_MAX;
 
-/// Most clients that wait for resolvers over UDP; others get SERVFAIL, so that they ask again. Each
-/// needs a few KiB.
+/// Maximum number of UDP clients waiting for resolvers; others get SERVFAIL, so that they retry.
+/// Each needs a few KiB.
 const WAITING_MAX: usize = 4_096;
 
-/// Most TCP connections; a further one waits until another ends.
+/// Maximum number of TCP connections; further ones wait until another closes.
 const CONNECTIONS_MAX: usize = 256;
 
 /// Time without a question after which a TCP client is disconnected.
 const TCP_IDLE: Duration = Duration::from_secs(10);
 
-/// Most questions of one TCP connection that are answered at the same time.
+/// Maximum number of queries of one TCP connection that are answered at the same time.
 const TCP_TOGETHER: usize = 32;
 
-/// The pause after a connection that could not be accepted, such as for want of file descriptors.
+/// The delay after a failed accept, for example when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The name server, which stops when it is dropped.
+/// The DNS server, which stops when it is dropped.
 pub struct Dns {
     server: Arc<NameServer>,
     address: SocketAddr,
@@ -62,7 +61,7 @@ pub struct Dns {
 }
 
 impl Dns {
-    /// Starts to answer at an address, over UDP and TCP. Port 0 chooses a free port (see
+    /// Starts listening on an address, over UDP and TCP. Port 0 chooses a free port (see
     /// [`address`](Self::address)).
     pub async fn start(
         at: SocketAddr,
@@ -82,33 +81,33 @@ impl Dns {
         Ok(Self { server, address, tasks })
     }
 
-    /// The address and port of the name server.
+    /// The address and port of the DNS server.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Sets the zone for new questions.
+    /// Sets the zone for new queries.
     pub fn set_zone(&self, zone: Arc<Zone>) {
         self.server.set_zone(zone);
     }
 
-    /// Sets the resolvers for other names. New resolvers may know other names than those before, so
-    /// the cache begins anew.
+    /// Sets the resolvers for other names. New resolvers may resolve names differently, so the
+    /// cache is cleared.
     pub fn set_resolvers(&self, resolvers: Resolvers) {
         self.server.set_resolvers(resolvers);
     }
 
-    /// Runs until a socket fails; the caller then starts another name server.
+    /// Runs until a socket fails; the caller then starts another DNS server.
     pub async fn failed(&mut self) -> String {
         match self.tasks.join_next().await {
-            Some(Ok(cause)) => format!("the name server ended: {cause}"),
-            Some(Err(cause)) => format!("the name server ended: {cause}"),
-            None => "the name server ended".to_owned(),
+            Some(Ok(cause)) => format!("the DNS server stopped: {cause}"),
+            Some(Err(cause)) => format!("the DNS server stopped: {cause}"),
+            None => "the DNS server stopped".to_owned(),
         }
     }
 }
 
-/// Answers over UDP until the socket fails. Most answers are known at once; only questions for
+/// Serves UDP until the socket fails. Most responses are available immediately; only queries for
 /// resolvers get a task.
 async fn serve_udp(server: Arc<NameServer>, socket: UdpSocket) -> io::Error {
     let (socket, mut waiting) = (Arc::new(socket), JoinSet::new());
@@ -155,8 +154,8 @@ async fn answer_later(
     }
 }
 
-/// The packet with an answer. The client's buffer size limits it: a longer one is cut and marked,
-/// and the client asks again over TCP.
+/// Encodes a response. One that exceeds the client's buffer size is truncated and flagged, and the
+/// client retries over TCP.
 fn packet(
     server: &NameServer,
     request: &Message,
@@ -165,16 +164,16 @@ fn packet(
 ) -> Option<Vec<u8>> {
     let bytes_max = request.max_payload().clamp(512, UDP_BYTES_MAX);
     let packet = server.finish(request, reply, bytes_max);
-    packet.inspect_err(|cause| tracing::debug!("answer to {client}: {cause}")).ok()
+    packet.inspect_err(|cause| tracing::debug!("cannot respond to {client}: {cause}")).ok()
 }
 
 async fn send(socket: &UdpSocket, answer: &[u8], client: SocketAddr) {
     if let Err(cause) = socket.send_to(answer, client).await {
-        tracing::debug!("answer to {client}: {cause}");
+        tracing::debug!("cannot respond to {client}: {cause}");
     }
 }
 
-/// Answers over TCP.
+/// Serves TCP.
 async fn serve_tcp(server: Arc<NameServer>, listener: TcpListener) -> io::Error {
     let mut connections = JoinSet::new();
     loop {
@@ -187,19 +186,19 @@ async fn serve_tcp(server: Arc<NameServer>, listener: TcpListener) -> io::Error 
                 let served = serve_connection(server.clone(), stream, client.ip());
                 connections.spawn(async move {
                     if let Err(cause) = served.await {
-                        tracing::debug!("connection of {client}: {cause}");
+                        tracing::debug!("connection from {client}: {cause}");
                     }
                 });
             }
             Err(cause) => {
-                tracing::warn!("accept a connection for names: {cause}");
+                tracing::warn!("cannot accept a DNS connection: {cause}");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
     }
 }
 
-/// Answers the questions of one connection, each as soon as its answer is there (RFC 7766, section
+/// Answers the queries of one connection, each as soon as its response is ready (RFC 7766, section
 /// 6.2.1.1).
 async fn serve_connection(
     server: Arc<NameServer>,
@@ -210,7 +209,7 @@ async fn serve_connection(
     let (answers, mut ready) = mpsc::channel::<Vec<u8>>(TCP_TOGETHER);
     let read = async move {
         let mut tasks = JoinSet::new();
-        // The end of the connection, or the end of the client's time.
+        // Stops when the connection closes or the client times out.
         while let Ok(Ok(length)) = timeout(TCP_IDLE, reader.read_u16()).await {
             while tasks.try_join_next().is_some() {}
             let mut packet = vec![0; usize::from(length)];
@@ -222,7 +221,7 @@ async fn serve_connection(
                 let reply = server.reply(&request, client).await;
                 match server.finish(&request, reply, u16::MAX) {
                     Ok(bytes) => drop(place.send(bytes)),
-                    Err(cause) => tracing::debug!("answer to {client}: {cause}"),
+                    Err(cause) => tracing::debug!("cannot respond to {client}: {cause}"),
                 }
             });
         }

@@ -1,5 +1,5 @@
-//! The last answers over UDP, in their bytes: a program asks for the same name again and again, and
-//! a search through a path costs more than sending its result.
+//! Caches recent UDP responses in wire format: applications query the same name repeatedly, and
+//! walking a search path costs more than sending its result.
 
 use std::{
     collections::BTreeMap,
@@ -17,24 +17,24 @@ use super::{
     context::{Context, Source},
 };
 
-/// The time after which all answers are forgotten, and so the most by which a client may remember
-/// one for too long.
+/// The time after which the cache is cleared, and so the maximum time by which a client may exceed
+/// a TTL.
 const LIFE: Duration = Duration::from_secs(1);
 
-/// Most answers, of at most 1,232 bytes each.
-const ANSWERS_MAX: usize = 512;
+/// Maximum number of responses, of at most 1,232 bytes each.
+const RESPONSES_MAX: usize = 512;
 
-/// Bytes at the begin of each packet that number the question.
+/// The length of the query ID at the start of each packet.
 const ID_BYTES: usize = 2;
 
-/// The answers of the last second; none from before a change of what they were made of.
+/// The responses of the last second; cleared when the data they were built from changes.
 pub(super) struct RecentAnswers {
     answers: BTreeMap<Vec<u8>, RecentAnswer>,
     begun: Instant,
     names: watch::Receiver<Names>,
     paths: watch::Receiver<BTreeMap<Ipv4Addr, SearchPath>>,
     context: Arc<Context>,
-    /// The key of the present question, in memory that is used again.
+    /// The key of the current query, in a reused buffer.
     key: Vec<u8>,
 }
 
@@ -55,9 +55,9 @@ impl RecentAnswers {
         }
     }
 
-    /// The answer to the same question of the same client, if there is one.
+    /// The cached response to the same query from the same client, if any.
     pub(super) fn get(&mut self, question: &[u8], client: IpAddr, now: Instant) -> Option<&[u8]> {
-        // A sender that is gone changes nothing any more.
+        // A dropped sender causes no further changes.
         let is_new = self.names.has_changed().unwrap_or_default()
             || self.paths.has_changed().unwrap_or_default();
         if is_new || now.duration_since(self.begun) >= LIFE {
@@ -78,9 +78,9 @@ impl RecentAnswers {
         Some(&answer.packet)
     }
 
-    /// Keeps the packet with the answer to the question that [`get`](Self::get) had last.
+    /// Caches the response to the query that was last passed to [`get`](Self::get).
     pub(super) fn put(&mut self, origin: (Source, ResponseCode), packet: &[u8]) {
-        if self.answers.len() < ANSWERS_MAX {
+        if self.answers.len() < RESPONSES_MAX {
             let answer = RecentAnswer { packet: packet.to_vec(), origin };
             self.answers.insert(self.key.clone(), answer);
         }

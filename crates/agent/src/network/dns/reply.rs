@@ -1,4 +1,4 @@
-//! An answer before it is a packet.
+//! A DNS response before it is encoded.
 
 use std::io;
 
@@ -15,9 +15,9 @@ use super::{context::Source, resolver::edns};
 pub(super) struct Reply {
     pub(super) code: ResponseCode,
     pub(super) source: Source,
-    /// Whether the first record is an alias of ours.
+    /// Whether the first record is an alias that this server generated.
     pub(super) has_alias: bool,
-    /// Whether records are missing that only fit into a TCP answer.
+    /// Whether the response is truncated: the missing records only fit over TCP.
     pub(super) is_cut: bool,
     pub(super) answers: Vec<Record>,
     pub(super) authorities: Vec<Record>,
@@ -37,8 +37,8 @@ impl Reply {
         self
     }
 
-    /// Whether the same question gets the same packet again: not when addresses take turns, nor
-    /// after a failure.
+    /// Whether the same query gets the same packet again: not when addresses are rotated, nor after
+    /// a failure.
     pub(super) fn is_lasting(&self, request: &Message) -> bool {
         let takes_turns = || {
             let kind = request.queries.first().map(Query::query_type);
@@ -47,7 +47,7 @@ impl Reply {
         matches!(self.code, ResponseCode::NoError | ResponseCode::NXDomain) && !takes_turns()
     }
 
-    /// The place of the first of several records that take turns.
+    /// The index of the first of several records that are rotated.
     fn turns(&self, kind: RecordType) -> Option<usize> {
         let first = self.answers.iter().position(|record| record.record_type() == kind)?;
         let records = &self.answers[first..];
@@ -55,7 +55,7 @@ impl Reply {
         (records.len() > 1 && are_alike).then_some(first)
     }
 
-    /// Begins with another address each time, because clients use the first one.
+    /// Starts with a different address each time, because clients use the first one.
     fn rotate(&mut self, kind: RecordType, turn: u16) {
         if let Some(first) = self.turns(kind) {
             let records = &mut self.answers[first..];
@@ -88,8 +88,8 @@ impl Reply {
     }
 }
 
-/// The bytes of a message. When they are too many, it loses what is not asked for; then as many
-/// answers as necessary, and says so.
+/// Encodes a message. If it is too large, drops the records that were not requested, then as many
+/// answers as necessary, and marks it as truncated.
 fn fit(mut message: Message, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut bytes = message.to_vec().map_err(io::Error::other)?;
     if bytes.len() > bytes_max && !message.answers.is_empty() {

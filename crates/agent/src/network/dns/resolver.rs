@@ -1,4 +1,4 @@
-//! Asks one resolver one question.
+//! Sends one query to one resolver.
 
 use std::{
     io,
@@ -17,14 +17,14 @@ use tokio::{
     time::timeout,
 };
 
-/// Most bytes of a UDP packet in both directions (RFC 9715).
+/// Maximum size in bytes of a UDP packet in both directions (RFC 9715).
 pub(super) const UDP_BYTES_MAX: u16 = 1_232;
 
-/// The time that a resolver has for an answer; the C library in the pod asks again after 5 s.
+/// The timeout for a resolver's response; the C library in the pod retries after 5 s.
 pub(super) const DEADLINE: Duration = Duration::from_secs(2);
 
-/// The part of this time for a long answer over TCP, which some firewalls drop. Without it, the
-/// client gets what fitted into the UDP packet.
+/// The part of that timeout for a long response over TCP, which some firewalls drop. If none
+/// arrives, the client gets what fit into the UDP packet.
 const TCP_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The EDNS record of all our packets.
@@ -34,8 +34,8 @@ pub(super) fn edns() -> Edns {
     edns
 }
 
-/// Asks over UDP, and over TCP when the answer was cut. Each question has a new id and port, so
-/// that an answer is hard to forge.
+/// Queries over UDP, and over TCP if the response was truncated. Each query has a new id and port,
+/// so that a response is hard to forge.
 pub(super) async fn query(resolver: SocketAddr, lookup: &Lookup) -> io::Result<Message> {
     let name = Name::from_ascii(format!("{}.", lookup.name())).map_err(io::Error::other)?;
     let mut question = Message::new(rand::random(), MessageType::Query, OpCode::Query);
@@ -54,7 +54,7 @@ pub(super) async fn query(resolver: SocketAddr, lookup: &Lookup) -> io::Result<M
     match timeout(TCP_DEADLINE, query_tcp(resolver, &question)).await {
         Ok(Ok(complete)) => Ok(complete),
         Ok(Err(cause)) => {
-            tracing::debug!("ask {resolver} over TCP: {cause}");
+            tracing::debug!("cannot query {resolver} over TCP: {cause}");
             Ok(answer)
         }
         Err(_) => Ok(answer),
@@ -71,7 +71,7 @@ async fn query_udp(resolver: SocketAddr, question: &Message) -> io::Result<Messa
     socket.send(&question.to_vec().map_err(io::Error::other)?).await?;
     let mut buffer = vec![0; usize::from(u16::MAX)];
     loop {
-        // Packets that do not answer the question are skipped; the caller's deadline ends the wait.
+        // Packets that do not answer the query are skipped; the caller's deadline ends the wait.
         let length = socket.recv(&mut buffer).await?;
         if let Some(answer) = accept(&buffer[..length], question) {
             return Ok(answer);
@@ -87,17 +87,18 @@ async fn query_tcp(resolver: SocketAddr, question: &Message) -> io::Result<Messa
     let length = stream.read_u16().await?;
     let mut answer = vec![0; usize::from(length)];
     stream.read_exact(&mut answer).await?;
-    accept(&answer, question).ok_or_else(|| io::Error::other("an answer to another question"))
+    accept(&answer, question)
+        .ok_or_else(|| io::Error::other("the response does not match the query"))
 }
 
-/// Reads a packet; `None` when it does not answer the question. A resolver that could not read the
-/// question may leave it out.
+/// Parses a packet; `None` when it does not match the query. A resolver that could not parse the
+/// query may omit the question.
 fn accept(bytes: &[u8], question: &Message) -> Option<Message> {
     let answer = Message::from_vec(bytes).ok()?;
-    let is_refusal =
+    let is_icmp_error =
         answer.queries.is_empty() && answer.metadata.response_code == ResponseCode::FormErr;
     let is_answer = answer.metadata.id == question.metadata.id
         && answer.metadata.message_type == MessageType::Response
-        && (answer.queries == question.queries || is_refusal);
+        && (answer.queries == question.queries || is_icmp_error);
     is_answer.then_some(answer)
 }

@@ -1,4 +1,4 @@
-//! The name server between clients and resolvers, all of them on loopback.
+//! The DNS server between clients and resolvers, all of them on loopback.
 
 use std::{
     net::Ipv4Addr,
@@ -21,12 +21,12 @@ use super::*;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The time of resolvers in tests in which one is silent.
+/// The resolver timeout in tests with an unresponsive resolver.
 const DEADLINE: Duration = Duration::from_millis(300);
 
 const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// The questions that a resolver got: `A example.org`, `TCP A example.org`.
+/// The queries that a resolver got: `A example.org`, `TCP A example.org`.
 type Questions = Arc<Mutex<Vec<String>>>;
 
 /// A resolver that knows a few names.
@@ -69,7 +69,7 @@ impl TestResolver {
         Self { address, questions, _tasks: tasks }
     }
 
-    /// The questions since the last call.
+    /// The queries since the last call.
     fn questions(&self) -> Vec<String> {
         std::mem::take(&mut self.questions.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -95,7 +95,7 @@ fn answer(question: &Message, over_tcp: bool) -> Message {
         ("example.org." | "db.corp.example.", RecordType::A) => {
             message.add_answer(address(7));
         }
-        // The answer of a resolver that does not know EDNS.
+        // The response of a resolver that does not know EDNS.
         ("old.example.", _) if question.edns.is_some() => {
             message.metadata.response_code = ResponseCode::FormErr;
             message.queries.clear();
@@ -122,7 +122,7 @@ fn answer(question: &Message, over_tcp: bool) -> Message {
     message
 }
 
-/// A resolver that is there and never answers.
+/// A resolver that listens but never responds.
 fn silent_resolver() -> std::net::UdpSocket {
     std::net::UdpSocket::bind(ANY).unwrap()
 }
@@ -155,14 +155,14 @@ async fn ask(dns: &Dns, kind: RecordType, name: &str) -> Message {
     Message::from_vec(&buffer[..length]).unwrap()
 }
 
-/// The answer in one line: its code and records.
+/// The response in one line: its code and records.
 async fn say(dns: &Dns, kind: RecordType, name: &str) -> String {
     let answer = ask(dns, kind, name).await;
     let records = answer.answers.iter().map(|record| format!(" {}", record.data));
     format!("{:?}{}", answer.metadata.response_code, records.collect::<String>())
 }
 
-/// How often the name server answered from a source.
+/// How often the DNS server answered from a source.
 fn count(context: &Context, source: &str, result: &str) -> u64 {
     let counts = context.counts().answers.into_iter();
     counts.filter(|(s, r, _)| (*s, *r) == (source, result)).map(|(.., count)| count).sum()
@@ -172,21 +172,22 @@ fn count(context: &Context, source: &str, result: &str) -> u64 {
 async fn upstream_is_queried_once_per_name() {
     let (resolver, context) = (TestResolver::start().await, Arc::<Context>::default());
     let dns = start(vec![resolver.address].into(), context.clone()).await;
-    // Clients that wait at the same time share the question.
+    // Clients that wait at the same time share the query.
     let together = (0..20).map(|_| say(&dns, RecordType::A, "example.org."));
     let answers = futures_util::future::join_all(together).await;
     assert!(answers.iter().all(|answer| answer == "NoError 192.0.2.7"), "{answers:?}");
     assert_eq!(say(&dns, RecordType::A, "Example.ORG.").await, "NoError 192.0.2.7");
     assert_eq!(resolver.questions(), ["A example.org"]);
     assert!(count(&context, "cache", "found") >= 1);
-    // So do answers without records, each as long as the SOA record says.
+    // Empty responses are cached too, for as long as the SOA record specifies.
     for (name, code) in [("example.org.", "NoError"), ("missing.example.", "NXDomain")] {
         assert_eq!(say(&dns, RecordType::AAAA, name).await, code);
         let again = ask(&dns, RecordType::AAAA, name).await;
         assert!(again.authorities[0].ttl <= 30, "{again}");
         assert_eq!(resolver.questions().len(), 1, "{name}");
     }
-    // What a resolver cannot resolve is asked again, and does not make it silent.
+    // A name that a resolver cannot resolve is queried again, and does not mark the resolver as
+    // unresponsive.
     for _ in 0..2 {
         assert_eq!(say(&dns, RecordType::A, "broken.example.").await, "ServFail");
         assert_eq!(resolver.questions(), ["A broken.example"]);
@@ -205,14 +206,14 @@ async fn truncated_response_is_retried_over_tcp() {
     let dns = start(vec![resolver.address].into(), Arc::default()).await;
     let cut = ask(&dns, RecordType::A, "long.example.").await;
     assert_eq!(resolver.questions(), ["A long.example", "TCP A long.example"]);
-    // The client has room for 512 bytes: it gets as much as fits, and that there is more.
+    // The client's buffer is 512 bytes: it gets as much as fits, and the truncation flag.
     assert!(cut.metadata.truncation && (20..32).contains(&cut.answers.len()), "{cut}");
     assert_eq!(say(&dns, RecordType::A, "old.example.").await, "NoError 192.0.2.8");
 }
 
-/// A pod asks for each name of its search path before the name that it was given. The first answer
-/// has what the last one would have, for IPv4 and IPv6 alike: musl takes a name for missing when
-/// one of both answers says so.
+/// A pod queries each name of its search path before the name that it was given. The first response
+/// contains the final answer, for both IPv4 and IPv6: musl treats a name as missing if either
+/// response says so.
 #[tokio::test]
 async fn first_search_path_query_returns_the_final_answer() {
     let (resolver, context) = (TestResolver::start().await, Arc::<Context>::default());
@@ -241,8 +242,8 @@ async fn first_search_path_query_returns_the_final_answer() {
         assert_eq!(say(&dns, RecordType::A, name).await, answer);
     }
     assert_eq!(resolver.questions(), ["A db.corp.example"]);
-    // A name that does not exist costs one question for each name that is not the cluster's,
-    // however often the pod goes on to ask.
+    // A nonexistent name costs one upstream query for each name outside the cluster, however often
+    // the pod repeats the search.
     for name in ["nothing.shop.svc.cluster.local.", "nothing.svc.cluster.local.", "nothing."] {
         assert_eq!(say(&dns, RecordType::A, name).await, "NXDomain");
     }
@@ -290,7 +291,7 @@ async fn unresponsive_upstream_delays_only_the_first_query() {
     for name in ["db.corp.example.", "old.example."] {
         assert!(say(&dns, RecordType::A, name).await.starts_with("NoError 192.0.2."));
     }
-    // The silent one got the first question alone.
+    // The unresponsive resolver got only the first query.
     silent.set_nonblocking(true).unwrap();
     let mut buffer = [0; 512];
     assert!(silent.recv(&mut buffer).is_ok());
@@ -298,7 +299,7 @@ async fn unresponsive_upstream_delays_only_the_first_query() {
     assert_eq!(context.counts().failures, 1);
 }
 
-/// glibc takes the answer for its whole search, and asks nothing more.
+/// glibc accepts the response for its whole search, and sends no further queries.
 #[test]
 fn glibc_resolves_a_name_with_its_first_search_path_queries() {
     if std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() != 0) {

@@ -1,6 +1,6 @@
-//! The kernel's WireGuard, which takes its settings over netlink.
+//! Kernel WireGuard, configured over netlink.
 //!
-//! The device stays when the agent ends, and encrypts on.
+//! The device remains when the agent exits, and keeps encrypting.
 
 use std::{io, net::IpAddr};
 
@@ -23,10 +23,11 @@ use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_GENERIC};
 use super::{Change, DEADLINE, Error, Peer};
 use crate::command::{CommandError, Netns, blocking, run};
 
-/// Most other ends in one message: an attribute of netlink has 64 KiB, and one end takes 120 bytes.
+/// Maximum number of peers in one message: a netlink attribute is limited to 64 KiB, and one peer
+/// takes 120 bytes.
 const PEERS_MAX: usize = 400;
 
-/// Makes the device. Returns whether the kernel can.
+/// Creates the device. Returns whether the kernel supports it.
 pub(super) async fn make(netns: &Netns, name: &str) -> Result<bool, Error> {
     let args = ["link", "add", name, "type", "wireguard"];
     match run(netns, "ip", &args, "", DEADLINE).await {
@@ -39,7 +40,7 @@ pub(super) async fn make(netns: &Netns, name: &str) -> Result<bool, Error> {
     }
 }
 
-/// Changes the key and the other ends.
+/// Updates the key and the peers.
 pub(super) async fn apply(
     netns: &Netns,
     name: &str,
@@ -58,11 +59,11 @@ pub(super) async fn apply(
         }
         Ok(())
     };
-    blocking(netns, "set WireGuard", DEADLINE, send).await?.map_err(Error::Kernel)
+    blocking(netns, "the WireGuard configuration", DEADLINE, send).await?.map_err(Error::Kernel)
 }
 
-/// The messages that make a change. A device whose key is set has no other ends yet, or those of an
-/// earlier run of the agent, so they are replaced.
+/// The messages that apply a change. A device whose key is being set has no peers yet, or those of
+/// an earlier run of the agent, so they are replaced.
 fn messages(name: &str, port: u16, change: &Change) -> Vec<WireguardMessage> {
     let message = |mut attributes: Vec<WireguardAttribute>| {
         attributes.insert(0, WireguardAttribute::IfName(name.to_owned()));
@@ -109,7 +110,7 @@ fn allowed(range: &Cidr<IpAddr>) -> WireguardAllowedIp {
     ])
 }
 
-/// The number by which the kernel knows a family of messages.
+/// The kernel's ID of a generic netlink family.
 fn family(socket: &Socket, name: &str) -> io::Result<u16> {
     let nlas = vec![GenlCtrlAttrs::FamilyName(name.to_owned())];
     let question = GenlMessage::from_payload(GenlCtrl { cmd: GenlCtrlCmd::GetFamily, nlas });
@@ -118,10 +119,12 @@ fn family(socket: &Socket, name: &str) -> io::Result<u16> {
         GenlCtrlAttrs::FamilyId(id) => Some(*id),
         _ => None,
     });
-    id.ok_or_else(|| io::Error::other(format!("the kernel did not number the family {name}")))
+    id.ok_or_else(|| {
+        io::Error::other(format!("the kernel returned no ID for netlink family {name}"))
+    })
 }
 
-/// Sends a message and reads its answer; an acknowledgement has no content.
+/// Sends a message and reads its response; an acknowledgment has no content.
 fn request<F>(
     socket: &Socket,
     message: GenlMessage<F>,
@@ -152,8 +155,8 @@ mod tests {
 
     use super::*;
 
-    /// The kernel adds what a message says to what a device has, unless flags say otherwise: an
-    /// address that a node has lost must not stay with it.
+    /// The kernel merges a message into the device's settings unless flags say otherwise: an
+    /// address that a node no longer has must be removed from its peer.
     #[test]
     fn wireguard_messages_remove_old_peers_and_replace_allowed_ips() {
         let peer = Peer {
@@ -181,7 +184,7 @@ mod tests {
         assert_eq!(messages("podwg0", 9349, &change).len(), 2);
     }
 
-    /// The kernel of a machine without WireGuard answers, too.
+    /// A kernel without WireGuard responds too.
     #[test]
     fn generic_netlink_family_is_resolved_by_name() {
         let socket = Socket::new(NETLINK_GENERIC).unwrap();

@@ -1,7 +1,7 @@
-//! The node's private keys, in a file that only root may read.
+//! The node's private keys, in a file that only root can read.
 //!
-//! The keys outlive the agent: other nodes know their public halves, and a restart must not depend
-//! on servers that pass new ones on.
+//! The keys survive agent restarts: other nodes know the public keys, and a restart must not depend
+//! on servers to distribute new ones.
 
 use std::{
     io::ErrorKind,
@@ -39,7 +39,7 @@ impl Key {
 /// The key of each slot.
 pub(super) type Keys = [Key; 2];
 
-/// Reads the keys. Makes those that are missing, and replaces the key that is too old.
+/// Reads the keys. Generates missing ones, and replaces the key that is too old.
 pub(super) fn open(path: &Path, now: Timestamp) -> Result<Keys, Error> {
     let failed = |cause| Error::File { path: PathBuf::from(path), cause };
     let stored: Option<Keys> = match std::fs::read(path) {

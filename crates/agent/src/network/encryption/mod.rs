@@ -1,12 +1,12 @@
-//! Encrypts the packets between pods of different nodes with WireGuard.
+//! Encrypts traffic between pods on different nodes with WireGuard.
 //!
 //! In: the keyrings of the other nodes, the node's own address and pod range, and the time. Out:
 //! the node's own keyring, and a WireGuard device for each slot of
 //! `agent_core::network::encryption`. Called by `agent::network::proxy`; the routes of
-//! `agent::network::routes` decide which packets take the devices.
+//! `agent::network::routes` decide which packets use the devices.
 //!
-//! The kernel's WireGuard is used where there is one, else one in this process. WireGuard drops the
-//! packets of a node that come from other addresses than those of its pods.
+//! Kernel WireGuard is used if available, otherwise a userspace implementation in this process.
+//! WireGuard drops packets from a node whose source address is not one of its pods.
 
 mod kernel;
 mod keys;
@@ -36,10 +36,10 @@ use crate::command::{CommandError, Netns, run};
 /// signature.
 const HEADER_BYTES: u32 = 60;
 
-/// WireGuard fills packets up to a multiple of this number of bytes.
+/// WireGuard pads packets to a multiple of this number of bytes.
 const BLOCK_BYTES: u32 = 16;
 
-/// Longest time for one command.
+/// Maximum time for one command.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// The reason why packets cannot be encrypted.
@@ -52,7 +52,9 @@ pub enum Error {
     #[error(transparent)]
     Link(#[from] tunnel::Error),
     /// The file with the node's keys cannot be read or written.
-    #[error("{path}; if the file is damaged, delete it, and the node makes new keys")]
+    #[error(
+        "cannot use key file {path} (if it is corrupt, delete it and the node generates new keys)"
+    )]
     File {
         /// The file.
         path: PathBuf,
@@ -60,16 +62,16 @@ pub enum Error {
         #[source]
         cause: io::Error,
     },
-    /// The kernel refused the settings of its WireGuard.
-    #[error("set the kernel's WireGuard")]
+    /// The kernel rejected the WireGuard settings.
+    #[error("cannot configure kernel WireGuard")]
     Kernel(#[source] io::Error),
     /// Neither the kernel nor this process can encrypt.
     #[error(
-        "this kernel has no WireGuard (module `wireguard`), and /dev/net/tun (module `tun`) is \
-         missing or closed to the agent"
+        "this kernel does not support WireGuard (module `wireguard`), and /dev/net/tun (module `tun`) is missing \
+         or not accessible to the agent"
     )]
     Tun(#[source] io::Error),
-    /// The WireGuard of this process failed.
+    /// The userspace WireGuard in this process failed.
     #[error(transparent)]
     Process(#[from] gotatun::device::Error),
 }
@@ -77,15 +79,15 @@ pub enum Error {
 /// The configuration of the encryption.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Whether this node sends and accepts encrypted packets alone.
+    /// Whether this node sends and accepts only encrypted packets.
     pub is_required: bool,
     /// The file with the node's keys.
     pub keys: PathBuf,
-    /// The clock by which all nodes change their keys.
+    /// The clock by which all nodes rotate their keys.
     pub clock: fn() -> Timestamp,
 }
 
-/// The other end of an encrypted link.
+/// A WireGuard peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Peer {
     key: PublicKey,
@@ -98,7 +100,7 @@ struct Peer {
 #[derive(Default)]
 struct Change {
     key: Option<keys::Key>,
-    /// Whether this is the first change, so that nothing of what the device had may stay.
+    /// Whether this is the first change, which must replace all of the device's settings.
     is_first: bool,
     gone: Vec<PublicKey>,
     new: Vec<Peer>,
@@ -120,9 +122,9 @@ struct Device {
 /// The changes of [`Encryption::sync`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SyncResult {
-    /// Whether a device is a new one.
+    /// Whether a device was created.
     pub made: bool,
-    /// A sentence for each change.
+    /// A message for each change.
     pub changes: Vec<String>,
 }
 
@@ -136,7 +138,7 @@ pub struct Encryption {
 }
 
 impl Encryption {
-    /// Makes no device yet.
+    /// Does not create a device yet.
     pub fn new(netns: Netns, settings: Settings, ipv6: Option<Cidr<Ipv6Addr>>) -> Self {
         Self { netns, settings, ipv6, devices: BTreeMap::new() }
     }
@@ -156,8 +158,8 @@ impl Encryption {
         Ok(Keyring { is_required: self.settings.is_required, keys })
     }
 
-    /// Makes the devices that are missing or different, and sets the other ends of the encrypted
-    /// links; without such links, it removes the devices. `own` is the address of this node and its
+    /// Creates the devices that are missing or differ, and sets the peers of the encrypted links;
+    /// if there are no such links, removes the devices. `own` is the address of this node and its
     /// pod range.
     pub async fn sync(
         &mut self,
@@ -183,13 +185,13 @@ impl Encryption {
                 |link: &Link| link.ifname == name && link.mtu == mtu && link.has(pods.base());
             let present = links.iter().find(|link| fits(link));
             if !self.devices.contains_key(&slot) && present.is_some_and(Link::is_wireguard) {
-                // An earlier run of the agent made it, and packets take it.
+                // An earlier run of the agent created it, and it is carrying traffic.
                 self.devices.insert(slot, Device::new(Engine::Kernel));
             } else if !self.devices.contains_key(&slot) || present.is_none() {
                 let engine = self.make(slot, node, pods, mtu).await?;
                 synced.made = true;
                 let link = &below.ifname;
-                synced.changes.push(format!("made {name} on {link}: {engine} encrypts packets"));
+                synced.changes.push(format!("created {name} on {link}: {engine} encrypts packets"));
             }
             let Some(device) = self.devices.get_mut(&slot) else { continue };
             let wanted = protections.iter().filter_map(|(range, protection)| {
@@ -202,8 +204,8 @@ impl Encryption {
             match device.sync(&self.netns, slot, key, wanted.collect()).await {
                 Ok(new) => synced.changes.extend(new),
                 Err(cause) => {
-                    // It may have a part of its settings, and pass no packet. The next pass makes
-                    // another.
+                    // It may be partially configured and pass no packets. The next pass recreates
+                    // it.
                     if let Some(broken) = self.devices.remove(&slot) {
                         broken.remove(&self.netns, slot).await?;
                     }
@@ -214,7 +216,7 @@ impl Encryption {
         Ok(synced)
     }
 
-    /// Makes a device. Returns the name of what encrypts.
+    /// Creates a device. Returns the name of the WireGuard implementation.
     async fn make(
         &mut self,
         slot: Slot,
@@ -257,7 +259,7 @@ impl Device {
         Ok(tunnel::remove_link(netns, device(slot)).await?)
     }
 
-    /// Sets the key and the other ends. Returns a sentence for each new one.
+    /// Sets the key and the peers. Returns a message for each new peer.
     async fn sync(
         &mut self,
         netns: &Netns,

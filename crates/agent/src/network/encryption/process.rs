@@ -1,7 +1,8 @@
-//! WireGuard in this process, for kernels without it: packets come from a TUN device and leave by a
-//! UDP socket, and the other way round.
+//! Userspace WireGuard, for kernels without it: passes packets between a TUN device and a UDP
+//! socket.
 //!
-//! The device ends with the process. Until the agent runs again, the routes refuse the packets.
+//! The device is removed when the process exits. Until the agent runs again, the routes reject the
+//! packets.
 
 use std::{
     io,
@@ -31,18 +32,18 @@ use crate::command::{Netns, blocking};
 /// Size in bytes of the buffers of the UDP socket: a burst of some milliseconds on a fast link.
 const SOCKET_BYTES: usize = 4 << 20;
 
-/// Longest time until the port is free: the device opens its sockets again with each new key, and
+/// Maximum time until the port is free: the device opens its sockets again with each new key, and
 /// the earlier ones close when their last packets are sent.
 const PORT_FREE_MAX: Duration = Duration::from_secs(5);
 
 /// Time between two attempts to open the port.
 const PORT_EVERY: Duration = Duration::from_millis(20);
 
-/// A WireGuard device of this process. It ends when this value is dropped.
+/// A userspace WireGuard device. It is removed when this value is dropped.
 pub(super) struct Process(device::Device<(Sockets, Tun, Tun)>);
 
 impl Process {
-    /// Makes the device, which listens at a port of the node's own address.
+    /// Creates the device, which listens on a port of the node's own address.
     pub(super) async fn start(
         netns: &Netns,
         name: &str,
@@ -55,19 +56,19 @@ impl Process {
             let _guard = runtime.enter();
             tun_rs::DeviceBuilder::new().name(name).build_async()
         };
-        let tun = blocking(netns, "open /dev/net/tun", DEADLINE, open).await?;
+        let tun = blocking(netns, "the setup of /dev/net/tun", DEADLINE, open).await?;
         let tun = Tun { device: Arc::new(tun.map_err(Error::Tun)?), mtu };
         let sockets = Sockets { netns: netns.clone(), address };
         let builder = DeviceBuilder::new().with_udp(sockets).with_ip(tun).with_listen_port(port);
         Ok(Self(builder.build().await?))
     }
 
-    /// Ends the device, and frees its port.
+    /// Stops the device and frees its port.
     pub(super) async fn stop(self) {
         self.0.stop().await;
     }
 
-    /// Changes the key and the other ends.
+    /// Updates the key and the peers.
     pub(super) async fn apply(&self, change: &Change) -> Result<(), Error> {
         let written = self.0.write(async |device| {
             if let Some(key) = &change.key {
@@ -85,7 +86,7 @@ impl Process {
 }
 
 fn other(peer: &Peer) -> Other {
-    // A range that could not be read would let no packet pass.
+    // A range that cannot be parsed would let no packet pass.
     let ranges = peer.pods.iter().filter_map(|range| range.to_string().parse().ok());
     Other::new(PublicKey::from(peer.key.0)).with_endpoint(peer.at).with_allowed_ips(ranges)
 }
@@ -163,7 +164,7 @@ impl Sockets {
                 SockOpt { recv_buffer_size: size, send_buffer_size: size, ..SockOpt::default() };
             UdpSocket::bind(at, sizes)
         };
-        let opened = blocking(&self.netns, "open a socket", DEADLINE, open).await;
+        let opened = blocking(&self.netns, "socket setup", DEADLINE, open).await;
         opened.map_err(io::Error::other)?
     }
 }

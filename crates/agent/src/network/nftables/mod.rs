@@ -1,8 +1,8 @@
 //! Writes the table of `agent_core::network::rules::nftables` into the kernel.
 //!
-//! In: its [`Contents`]. Out: the table in the kernel. Each change is one transaction without a
-//! lock, with only what changed: over netlink when that is elements, else by `nft -f -`. The first
-//! load replaces what an earlier run left. Called by `agent::network::proxy`.
+//! In: its [`Contents`]. Out: the table in the kernel. Each change is one lock-free transaction
+//! with only the differences: over netlink if only elements changed, otherwise with `nft -f -`. The
+//! first load replaces what an earlier run left. Called by `agent::network::proxy`.
 
 mod netlink;
 
@@ -16,19 +16,19 @@ use netlink_sys::Socket;
 
 use crate::command::{CommandError, Netns, blocking, run};
 
-/// Longest time for one call. The first load of 10,000 Services takes a second; the limit is much
+/// Maximum time for one call. The first load of 10,000 Services takes a second; the limit is much
 /// higher for a busy host.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Up to this number of elements, each check reads all of them. With more, a check reads the chains
 /// and writes [`ELEMENTS_PER_CHECK`] of each map again, because reading 10,000 Services takes a
-/// second of processor time.
+/// second of CPU time.
 const ELEMENTS_READ_MAX: usize = 2_000;
 
 /// Elements of each map that one check of a large table writes again.
 const ELEMENTS_PER_CHECK: usize = 200;
 
-/// The agent's table for one family of addresses in one network namespace.
+/// The agent's table for one address family in one network namespace.
 pub struct Nftables {
     netns: Netns,
     family: Family,
@@ -43,13 +43,13 @@ pub struct Nftables {
 }
 
 impl Nftables {
-    /// The table of a namespace; changes nothing there.
+    /// A handle for the table of a namespace; changes nothing there.
     pub fn new(netns: Netns, family: Family) -> Self {
         Self { netns, family, written: None, shown: None, next_element: 0, socket: None }
     }
 
-    /// Makes the table hold `want`: writes the differences to the last write, or everything after a
-    /// failure.
+    /// Updates the table to `want`: writes the differences from the last write, or everything after
+    /// a failure.
     pub async fn sync(&mut self, want: &Arc<Contents>) -> Result<(), CommandError> {
         let before = match self.written.take() {
             Some(written) => written,
@@ -67,8 +67,8 @@ impl Nftables {
         Ok(())
     }
 
-    /// Replaces whatever the table holds, and returns its new contents. Services that answer must
-    /// go on doing so, so only a new table gets its elements afterwards.
+    /// Replaces the table's contents, and returns the new contents. Working Services must not be
+    /// interrupted, so only a new table gets its elements afterwards.
     async fn begin(&mut self, want: &Arc<Contents>) -> Result<Arc<Contents>, CommandError> {
         let found = self.list().await?;
         let first = if found.is_empty() { Arc::new(want.frame()) } else { want.clone() };
@@ -78,7 +78,7 @@ impl Nftables {
     }
 
     async fn change(&mut self, changes: Vec<ElementChanges>) -> Result<(), CommandError> {
-        const WHAT: &str = "a change of nftables' elements";
+        const WHAT: &str = "the nftables element update";
         let (socket, family) = (self.socket.take(), self.family);
         let change = move || {
             let socket = socket.map_or_else(netlink::connect, Ok)?;
@@ -90,7 +90,7 @@ impl Nftables {
         Ok(())
     }
 
-    /// Repairs the table when another program has changed it. Returns a sentence for each repair.
+    /// Repairs the table when another process has changed it. Returns a message for each repair.
     pub async fn check(&mut self) -> Result<Vec<String>, CommandError> {
         let Some(written) = self.written.clone() else { return Ok(vec![]) };
         let found = self.list().await?;
@@ -105,7 +105,7 @@ impl Nftables {
         self.shown = None;
         self.load(&written.replace(&found)).await?;
         let names = damaged.join(", ");
-        Ok(vec![format!("restored rules that were changed by hand: nftables {names}")])
+        Ok(vec![format!("restored rules that were modified externally: nftables {names}")])
     }
 
     async fn damaged_elements(&mut self, written: &Contents) -> Result<Vec<String>, CommandError> {
@@ -134,15 +134,15 @@ impl Nftables {
         run(&self.netns, "nft", &["-f", "-"], text, DEADLINE).await.map(drop)
     }
 
-    /// Reads the table without elements. nft leaves them in the kernel only when it lists all
-    /// tables.
+    /// Reads the table without elements. nft skips fetching them from the kernel only when it lists
+    /// all tables.
     async fn list(&self) -> Result<Listing, CommandError> {
         let args = ["-n", "-t", "list", "ruleset", nft_family(self.family)];
         Ok(Listing::parse(&run(&self.netns, "nft", &args, "", DEADLINE).await?, self.family))
     }
 }
 
-/// The family of the agent's table, in nft's words.
+/// nft's name for the family of the agent's table.
 fn nft_family(family: Family) -> &'static str {
     table(family).split(' ').next().unwrap_or_default()
 }

@@ -20,25 +20,25 @@ use netlink_packet_netfilter::{
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
 use nix::sys::socket::{getsockopt, setsockopt, sockopt};
 
-/// Most elements in one message: an attribute of netlink has 64 KiB, and an element takes up to 100
-/// bytes.
+/// Maximum number of elements in one message: an attribute of netlink has 64 KiB, and an element
+/// takes up to 100 bytes.
 const ELEMENTS_MAX: usize = 500;
 
-/// The kernel's numbers for the verdicts that end a packet's way.
+/// The kernel's numbers for terminal verdicts.
 const DROP: u32 = 0;
 const ACCEPT: u32 = 1;
 
-/// A socket to nf_tables in the namespace of this thread. To close it waits until the kernel has
+/// A socket to nf_tables in the namespace of this thread. Closing it blocks until the kernel has
 /// freed the deleted elements, which takes ten times as long as a change.
 pub(super) fn connect() -> io::Result<Socket> {
     let socket = Socket::new(NETLINK_NETFILTER)?;
     socket.connect(&SocketAddr::new(0, 0))?;
-    // The kernel has answered when `send` returns.
+    // The kernel has responded when `send` returns.
     socket.set_non_blocking(true)?;
     Ok(socket)
 }
 
-/// Makes all changes or none. After an error the socket may hold further answers.
+/// Applies all changes or none. After an error, further responses may be queued on the socket.
 pub(super) fn apply(socket: &Socket, family: Family, all: Vec<ElementChanges>) -> io::Result<()> {
     let batch = batch(family, all.into_iter().flat_map(messages).collect());
     // A transaction is one datagram. The kernel keeps half of the buffer for itself.
@@ -46,13 +46,13 @@ pub(super) fn apply(socket: &Socket, family: Family, all: Vec<ElementChanges>) -
         setsockopt(socket, sockopt::SndBufForce, &batch.len())?;
     }
     socket.send(&batch, 0)?;
-    // Errors come before the acknowledgement of the last message.
+    // Errors come before the acknowledgment of the last message.
     let (answer, _) = socket.recv_from_full()?;
     let answer = NetlinkMessage::<NetfilterMessage>::deserialize(&answer);
     match answer.map_err(io::Error::other)?.payload {
         NetlinkPayload::Error(error) if error.code.is_none() => Ok(()),
         NetlinkPayload::Error(error) => Err(error.to_io()),
-        other => Err(io::Error::other(format!("the kernel answered {other:?}"))),
+        other => Err(io::Error::other(format!("unexpected response from the kernel: {other:?}"))),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Programs the rules of one family of addresses, and drops the UDP flows that no longer match.
+//! Programs the rules of one address family, and drops the UDP flows that no longer match.
 //!
 //! In: the facts of the node and the cluster's Services. Out: the kernel follows them, or an error
 //! in one line.
@@ -21,7 +21,7 @@ pub(super) struct FamilyRules {
     renderer: Renderer,
     /// `None` until the first rules are written.
     rules: Option<Rules>,
-    /// Whether an earlier run may have left rules that nobody wants.
+    /// Whether an earlier run may have left stale rules.
     has_leftovers: bool,
     conntrack: Conntrack,
     /// The UDP front ends of the rules in the kernel; unknown at the start.
@@ -83,7 +83,7 @@ impl FamilyRules {
         self.udp.is_some()
     }
 
-    /// Does a short part of the next [`check`](Self::check). Returns whether there was one left.
+    /// Performs a short step of the next [`check`](Self::check). Returns whether a step was left.
     pub(super) async fn read_ahead(&mut self) -> Result<bool, String> {
         match &mut self.rules {
             Some(rules) => rules.read_ahead().await.map_err(|e| chain(&e)),
@@ -91,7 +91,7 @@ impl FamilyRules {
         }
     }
 
-    /// Repairs rules that another program has changed. Returns a sentence for each repair.
+    /// Repairs rules that another process has changed. Returns a message for each repair.
     pub(super) async fn check(&mut self) -> Result<Vec<String>, String> {
         match &mut self.rules {
             Some(rules) => rules.check().await.map_err(|e| chain(&e)),
@@ -107,7 +107,7 @@ impl FamilyRules {
         }
     }
 
-    /// The problem for users: a tool is not installed.
+    /// The user-facing problem if a tool is not installed.
     pub(super) fn problem(&self) -> Option<&'static str> {
         self.conntrack.problem()
     }

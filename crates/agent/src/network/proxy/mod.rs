@@ -1,9 +1,9 @@
-//! Programs the Services, routes and names of the cluster on a node, and repairs them.
+//! Programs and repairs the cluster's Services, routes and DNS on a node.
 //!
 //! In: [`ProxyInput`], of which only the newest is used. Out: a [`Report`] with the programmed
-//! generation. The loop waits in `select`, decides by [`pace::Pace`] (a value), and works through
-//! the neighbouring modules. The agent starts one proxy; the rules stay when the agent ends, so
-//! that the network of the pods keeps working.
+//! generation. The loop waits in `select`, is scheduled by [`pace::Pace`] (a value), and works
+//! through the sibling modules. The agent starts one proxy; the rules remain when the agent exits,
+//! so that the pod network keeps working.
 
 mod family_rules;
 mod pace;
@@ -24,7 +24,7 @@ use agent_core::network::{
     encryption::{Keyring, Protection, closed_ranges, protections},
     paths,
     paths::{Path, Summary, Tunnel},
-    routes::{Peers, ipv6_routes, plan, refusal_of_strangers},
+    routes::{Peers, ipv6_routes, plan, unreachable_route},
     rules::{Facts, Family, HostPort, LocalPod, NameServers, zone},
     services::{ServiceObjects, Services},
 };
@@ -54,7 +54,7 @@ use super::{
 };
 use crate::{command::Netns, counters::Loads, error::chain, network};
 
-/// Longest time for which an agent that stops waits for its last rules.
+/// Maximum time that a stopping agent waits for its final rules.
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
 
 /// The configuration of a node's proxy.
@@ -66,8 +66,8 @@ pub struct Config {
     pub netns: Netns,
     /// The network of the node's pods.
     pub network: Network,
-    /// The address at which the name server listens: the gateway of the pod range, to which the
-    /// rules lead the questions of pods.
+    /// The address on which the DNS server listens: the gateway of the pod range, to which the
+    /// rules redirect pods' queries.
     pub dns: SocketAddr,
     /// The cluster's domain (`cluster.local`).
     pub domain: String,
@@ -75,13 +75,13 @@ pub struct Config {
     pub resolv_conf: PathBuf,
     /// The resolvers for names outside the cluster, in place of the node's resolvers.
     pub resolvers: Resolvers,
-    /// Whether packets of pods take the tunnel to other nodes.
+    /// Whether pod traffic to other nodes uses the tunnel.
     pub tunnel: Tunnel,
     /// Whether and how packets of pods are encrypted.
     pub encryption: encryption::Settings,
     /// The counters for loads of rules.
     pub loads: Arc<Loads>,
-    /// The search paths of the pods, and the counts of the name server.
+    /// The search paths of the pods, and the counts of the DNS server.
     pub names: Arc<dns::Context>,
 }
 
@@ -90,9 +90,9 @@ pub struct Config {
 pub struct ProxyInput {
     /// The generation of these objects.
     pub generation: Revision,
-    /// The objects of the node. Services, EndpointSlices and Nodes count; others are ignored.
+    /// The node's objects. Only Services, EndpointSlices and Nodes are used.
     pub objects: Objects,
-    /// The ports of this node's pods on the node itself.
+    /// The host ports of this node's pods.
     pub host_ports: Vec<HostPort>,
     /// The pods of this node, and the policies that isolate them; `None` without policies.
     pub isolation: Option<Vec<LocalPod>>,
@@ -103,13 +103,13 @@ pub struct ProxyInput {
 /// The state of the proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// The generation of the programmed rules, routes and names.
+    /// The generation of the programmed rules, routes and DNS records.
     pub programmed: Option<Revision>,
     /// The reasons why the newest generation is not programmed, or a part of the network fails.
     pub problems: Vec<String>,
     /// The changes and repairs on the host by the last pass.
     pub changes: Vec<String>,
-    /// The rules of the last repair, after another program had changed them.
+    /// The rules of the last repair, after another process had changed them.
     pub repaired: Vec<String>,
     /// The number of such repairs.
     pub repairs: u64,
@@ -117,7 +117,7 @@ pub struct Report {
     pub reach: Reach,
     /// The keys with which other nodes encrypt packets to this node's pods.
     pub keyring: Option<Keyring>,
-    /// Whether the rules for an agent that stops were loaded, or their load has failed.
+    /// Whether the rules for a stopping agent were loaded, or failed to load.
     pub is_stopping: bool,
 }
 
@@ -146,8 +146,8 @@ impl Proxy {
         self.desired.send_replace(Some(Arc::new(desired)));
     }
 
-    /// Leads the questions of pods to another node's name server, because this one is about to
-    /// stop. The rules of the next agent lead them back.
+    /// Redirects pods' DNS queries to another node's DNS server, because this one is about to stop.
+    /// The next agent's rules redirect them back.
     pub async fn hand_over_names(&self) {
         let input = self.desired.borrow().as_deref().cloned();
         let Some(input) = input else { return };
@@ -208,14 +208,13 @@ struct Loop {
     wanted: watch::Receiver<Option<Arc<ProxyInput>>>,
     tell: watch::Sender<Report>,
     nudge: Arc<Notify>,
-    /// The start of the time scale. Only differences are used, and they do not depend on the wall
-    /// clock.
+    /// The time origin. Only differences are used, and they do not depend on the wall clock.
     epoch: Instant,
     pace: Pace,
     ipv4: FamilyRules,
     ipv6: FamilyRules,
     dns: Option<Dns>,
-    /// The Services of the last input, and their names.
+    /// The Services of the last input, and their DNS records.
     services: Services,
     zone: Arc<Zone>,
     peers: Option<Peers>,
@@ -328,7 +327,7 @@ impl Loop {
     }
 
     /// Programs the newest desired state: the rules, then the connection-tracking entries that they
-    /// made stale, the routes and the names. When one part fails, the others are still programmed.
+    /// made stale, the routes and DNS. When one part fails, the others are still programmed.
     async fn program(&mut self) {
         let Some(desired) = self.wanted.borrow_and_update().clone() else { return };
         let mut report = self.fresh_report();
@@ -359,7 +358,7 @@ impl Loop {
         let services = || self.services.balanced().filter_map(ServiceObjects::service);
         let slices = || self.services.balanced().flat_map(ServiceObjects::slices);
         let checks = health_checks(services(), slices(), &node);
-        // The addresses of the pool are of IPv4, and so are those that announce them.
+        // Pool addresses are IPv4, and so are the addresses that announce them.
         self.held = match self.address {
             Some(IpAddr::V4(by)) => {
                 let mut addresses = held(services(), slices(), nodes(), &node);
@@ -381,7 +380,7 @@ impl Loop {
         self.say(report);
     }
 
-    /// Programs the rules of both families. Returns the reasons why a part of them is not there.
+    /// Programs the rules of both families. Returns an error for each part that is not programmed.
     async fn put_rules(&mut self, facts: Facts) -> Vec<String> {
         let ipv6 = match self.config.network.ipv6 {
             Some(pods) => self.ipv6.sync(&facts.clone().in_ipv6(pods), &self.services).await,
@@ -412,7 +411,7 @@ impl Loop {
             peers.keys().filter_map(|range| Some((*range, path_of(*range)?))).collect();
         let mut want = agent_core::network::routes::routes(&peers, tunnel, path_of);
         if self.config.encryption.is_required {
-            want.extend([refusal_of_strangers(self.config.facts.cluster_cidr)]);
+            want.extend([unreachable_route(self.config.facts.cluster_cidr)]);
         }
         if let Some(pods) = self.config.network.ipv6 {
             let (cluster, has_tunnel) = (self.config.facts.cluster_cidr, tunnel != Tunnel::Never);
@@ -435,7 +434,7 @@ impl Loop {
         self.used = Some(used.clone());
         let synced = synced.map_err(|e| chain(&e))?;
         report.changes.extend(synced.made);
-        // The probes soon find the tunnel where the kernel refuses a direct route.
+        // Where the kernel rejects a direct route, the probes soon select the tunnel.
         report.problems.extend(synced.refused.into_iter().filter(|_| tunnel != Tunnel::Auto));
         let targets = Targets { preferred, used, direct: synced.found.direct };
         if tunnel == Tunnel::Auto || report.reach.encrypted > 0 {
@@ -448,9 +447,8 @@ impl Loop {
         Ok(())
     }
 
-    /// Makes the devices for encryption if a node requires it. Returns the path to use to each node
-    /// where it works; none to the nodes that are not reached in plain text and cannot be reached
-    /// otherwise.
+    /// Creates the encryption devices if a node requires them. Returns the preferred path to each
+    /// node, omitting nodes that must not be reached unencrypted and cannot be reached otherwise.
     async fn put_encryption(&mut self, peers: &Peers, report: &mut Report) -> BTreeMap<Cidr, Path> {
         let own = self.address.map(|node| (node, self.config.facts.pod_cidr));
         let synced = match self.encryption.keyring() {
@@ -467,7 +465,7 @@ impl Loop {
         report.reach.failure = failure.filter(|_| is_needed);
         let synced = synced.unwrap_or_default();
         if synced.made {
-            // Its sockets are bound to the device that is gone.
+            // Its sockets are bound to the deleted device.
             self.prober = None;
         }
         report.changes.extend(synced.changes);
@@ -480,13 +478,13 @@ impl Loop {
         reached.collect()
     }
 
-    /// Whether plain packets of pods take the tunnel. There are none where all are encrypted.
+    /// Whether unencrypted pod traffic uses the tunnel. There is none if all traffic is encrypted.
     fn tunnel(&self) -> Tunnel {
         if self.config.encryption.is_required { Tunnel::Never } else { self.config.tunnel }
     }
 
-    /// Makes the tunnel unless it is switched off. Returns how the routes may use it: not at all
-    /// when it cannot be made.
+    /// Creates the tunnel unless it is disabled. Returns how the routes may use it: not at all if
+    /// it cannot be created.
     async fn put_tunnel(&mut self, peers: &Peers, report: &mut Report) -> Tunnel {
         let (netns, pods) = (&self.config.netns, self.config.facts.pod_cidr);
         let (Some(node), true) = (self.address, self.tunnel() != Tunnel::Never) else {
@@ -496,7 +494,7 @@ impl Loop {
         match (tunnel::Tunnel { node, pods, has_ipv6 }).sync(netns, peers).await {
             Ok(synced) => {
                 if synced.made {
-                    // Its sockets are bound to the device that is gone.
+                    // Its sockets are bound to the deleted device.
                     self.prober = None;
                 }
                 report.changes.extend(synced.changes);
@@ -509,7 +507,7 @@ impl Loop {
         }
     }
 
-    /// Holds the addresses of the cluster's pool that belong to this node.
+    /// Assigns the addresses from the cluster's pool that belong to this node.
     async fn hold(&self, report: &mut Report) -> Result<(), String> {
         let Some(want) = &self.held else { return Ok(()) };
         let synced = balancer::sync(&self.config.netns, want).await.map_err(|e| chain(&e))?;
@@ -517,13 +515,13 @@ impl Loop {
         Ok(())
     }
 
-    /// Starts the name server if it is not running, and gives it the zone.
+    /// Starts the DNS server if it is not running, and gives it the zone.
     async fn put_names(&mut self) -> Result<(), String> {
         let at = self.config.dns;
         let resolvers = self.resolvers().await;
         if self.dns.is_none() {
             let started = Dns::start(at, resolvers.clone(), self.config.names.clone()).await;
-            self.dns = Some(started.map_err(|e| format!("answer names at {at}: {e}"))?);
+            self.dns = Some(started.map_err(|e| format!("cannot serve DNS on {at}: {e}"))?);
         }
         if let Some(dns) = &self.dns {
             dns.set_resolvers(resolvers);
@@ -532,8 +530,8 @@ impl Loop {
         Ok(())
     }
 
-    /// The configured resolvers or those of the node; none when its file cannot be read: then only
-    /// the cluster's own names are answered.
+    /// The configured resolvers, or else the node's. Empty if the node's file cannot be read; then
+    /// only cluster names resolve.
     async fn resolvers(&self) -> Resolvers {
         let own: IpAddr = self.config.dns.ip();
         let text = tokio::fs::read_to_string(&self.config.resolv_conf).await;
@@ -560,7 +558,7 @@ impl Loop {
             Ok(limit) => report.reach.connections_max = limit,
             Err(cause) => report.problems.push(chain(&cause)),
         }
-        let counted = self.count_refusals().await.err();
+        let counted = self.count_rejections().await.err();
         report.problems.extend(counted);
         let routes = self.put_routes(&mut report).await.err();
         report.problems.extend(routes);
@@ -575,7 +573,7 @@ impl Loop {
         self.say(report);
     }
 
-    /// Repairs the rules of one family. Returns a sentence for each repair.
+    /// Repairs the rules of one family. Returns a message for each repair.
     async fn check_rules(&mut self, family: Family) -> Result<Vec<String>, String> {
         loop {
             if self.wanted.has_changed().unwrap_or(false) {
@@ -591,18 +589,18 @@ impl Loop {
         }
     }
 
-    /// Reads how many connections the policies of the node refused.
-    async fn count_refusals(&self) -> Result<(), String> {
+    /// Reads how many connections the policies of the node rejected.
+    async fn count_rejections(&self) -> Result<(), String> {
         let has_policies =
             self.wanted.borrow().as_ref().is_some_and(|wanted| wanted.isolation.is_some());
         if has_policies {
             let listing = self.ipv4.counts().await? + &self.ipv6.counts().await?;
-            self.config.loads.count_refusals(&listing);
+            self.config.loads.count_rejections(&listing);
         }
         Ok(())
     }
 
-    /// A report without news.
+    /// A report with no new changes.
     fn fresh_report(&self) -> Report {
         let before = self.tell.borrow();
         let Report { programmed, keyring, is_stopping, .. } = *before;

@@ -4,24 +4,26 @@ use std::time::Duration;
 
 use model::Timestamp;
 
-/// Least average time between two programmings. A rolling update changes endpoints many times a
-/// second; 200 ms keeps the cost at a few per cent of a core.
+/// Minimum average time between two syncs. A rolling update changes endpoints many times a second;
+/// 200 ms keeps the cost at a few percent of a core.
 const PROGRAM_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Seconds that a quiet proxy saves up: the first changes after it are programmed without a pause.
+/// The burst allowance in seconds: the first changes after an idle period are programmed without
+/// delay.
 const BURST_SECONDS: i64 = 2;
 
-/// Time between two checks of the host, and so the longest time until a flush by hand is repaired.
-/// A check costs about 50 ms of CPU.
+/// Time between two checks of the host, and so the maximum time until a manual flush is repaired. A
+/// check costs about 50 ms of CPU.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Least time between two requested checks: a check after each start of a pod would cost too much.
+/// Minimum time between two requested checks: a check after each start of a pod would cost too
+/// much.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Pause after the first failure; doubles up to [`RETRY_MAX`].
 const RETRY_MIN: Duration = Duration::from_secs(1);
 
-/// Longest pause after a failure: by then, another program has usually released the lock.
+/// Maximum pause after a failure: by then, another process has usually released the lock.
 const RETRY_MAX: Duration = Duration::from_secs(15);
 
 /// The work that is due now.
@@ -38,12 +40,12 @@ pub(super) enum Work {
 pub(super) struct Pace {
     /// Whether a desired state is not programmed yet.
     waiting: bool,
-    /// The earliest time for the next programming.
+    /// The earliest time for the next sync.
     program_at: Timestamp,
     /// The earliest time for an attempt after a failure, unless there is a new input.
     retry_at: Timestamp,
     failures: u32,
-    /// The time of the next check; at once after the start.
+    /// The time of the next check; immediately after the start.
     check_at: Timestamp,
     /// The earliest time for a requested check.
     check_from: Timestamp,
@@ -64,7 +66,7 @@ impl Pace {
         self.check_at = self.check_at.min(self.check_from);
     }
 
-    /// Records the end of a programming.
+    /// Records the end of a sync.
     pub(super) fn programmed(&mut self, done: bool, now: Timestamp) {
         self.waiting = !done;
         self.program_at = self.program_at.max(now.plus_seconds(-BURST_SECONDS)) + PROGRAM_INTERVAL;

@@ -1,13 +1,13 @@
-//! The rules of a node in both modes, for one family of addresses.
+//! The rules of a node in both modes, for one address family.
 //!
-//! In: a [`Program`]. Out: what it says is in the kernel, and nothing of the other mode.
+//! In: a [`Program`]. Out: its rules are in the kernel, and those of the other mode are removed.
 
 use agent_core::network::rules::{Family, Program};
 
 use super::super::{iptables, iptables::Iptables, nftables, nftables::Nftables};
 use crate::command::{CommandError, Netns};
 
-/// An error of one of the two; the earlier rules stay unless the text says otherwise.
+/// An error from iptables or nft; the earlier rules stay unless the message says otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// iptables failed.
@@ -23,7 +23,7 @@ pub struct Rules {
     netns: Netns,
     family: Family,
     iptables: Iptables,
-    /// `None` in the mode iptables, once the table of an earlier run is removed.
+    /// `None` in iptables mode, once the table of an earlier run is removed.
     nftables: Option<Nftables>,
 }
 
@@ -50,12 +50,12 @@ impl Rules {
         Ok(())
     }
 
-    /// Does a short part of the next [`check`](Self::check). Returns whether there was one left.
+    /// Performs a short step of the next [`check`](Self::check). Returns whether a step was left.
     pub async fn read_ahead(&mut self) -> Result<bool, Error> {
         Ok(self.iptables.read_ahead().await?)
     }
 
-    /// Repairs rules that another program has changed. Returns a sentence for each repair.
+    /// Repairs rules that another process has changed. Returns a message for each repair.
     pub async fn check(&mut self) -> Result<Vec<String>, Error> {
         let mut done = self.iptables.check().await?;
         if let Some(nftables) = &mut self.nftables {
@@ -78,8 +78,8 @@ impl Rules {
     }
 }
 
-/// Removes the rules that an earlier run left for a family. The node need not have the programs
-/// that write such rules.
+/// Removes the rules that an earlier run left for a family. The tools that write such rules need
+/// not be installed.
 pub async fn remove(netns: &Netns, family: Family) -> Result<(), Error> {
     let removed = nftables::remove(netns, family).await;
     iptables::remove(netns, family).await?;

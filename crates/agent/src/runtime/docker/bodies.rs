@@ -52,8 +52,8 @@ pub(super) fn reference(image: &str) -> (String, String) {
     }
 }
 
-/// The capabilities with which the sandbox's program makes a network namespace, and then gives up
-/// all capabilities.
+/// The capabilities that the sandbox process needs to create a network namespace and then drop all
+/// capabilities.
 const NAMESPACE_CAPABILITIES: [&str; 2] = ["SYS_ADMIN", "SETPCAP"];
 
 pub(super) fn sandbox_body(
@@ -75,7 +75,7 @@ pub(super) fn sandbox_body(
     let words = |words: &[&str]| Some(words.iter().map(|word| (*word).to_owned()).collect());
     let host = |yes: bool, otherwise: &str| Some(if yes { "host" } else { otherwise }.to_owned());
     let mut sysctls = spec.sysctls.clone();
-    // The agent makes the settings of a network that it connects.
+    // The agent applies the network sysctls of a sandbox that it connects.
     sysctls.retain(|name, _| !is_bridged || !veth::is_of_network(name));
     ContainerCreateBody {
         image: Some(pause_image::SANDBOX.to_owned()),
@@ -103,7 +103,7 @@ pub(super) fn sandbox_body(
     }
 }
 
-/// A place with a fixed address in a network of the engine.
+/// An endpoint with a fixed address in one of the engine's networks.
 fn endpoint(network: &str, ip: Option<Ipv4Addr>) -> NetworkingConfig {
     let endpoint = EndpointSettings {
         ipam_config: ip.map(|ip| EndpointIpamConfig {
@@ -179,14 +179,14 @@ fn nfs_mount(
 /// The first version of Docker's API that mounts a part of a volume (Docker 26).
 const SUB_PATH_API: (usize, usize) = (1, 45);
 
-/// Refuses a `subPath` that the engine would ignore: the container would get the whole export.
+/// Rejects a `subPath` that the engine would ignore: the container would get the whole export.
 pub(super) fn check_sub_paths(mounts: &[BindMount], api: (usize, usize)) -> Result<(), Error> {
     let mut parts = mounts.iter().filter_map(|m| m.volume_options.as_ref()?.subpath.as_ref());
     match parts.next().filter(|_| api < SUB_PATH_API) {
         None => Ok(()),
         Some(part) => Err(Error::Refused(format!(
-            "subPath {part:?} of an NFS volume needs Docker 26 or newer on the node: upgrade \
-             Docker, or add the directory to nfs.path"
+            "subPath {part:?} of an NFS volume requires Docker 26 or newer on the node; upgrade Docker, or add \
+             the directory to nfs.path"
         ))),
     }
 }
@@ -386,8 +386,8 @@ pub(super) fn limits_of(host: &HostConfig) -> Limits {
     }
 }
 
-/// The login for an image in Docker's form. The containerd image store uses it only when it names
-/// the host of the image, and not a pattern.
+/// The credentials for an image in Docker's format. The containerd image store uses them only if
+/// they name the image's host, not a pattern.
 pub(super) fn credentials(login: &Login, image: &str) -> DockerCredentials {
     let (serveraddress, secret) = (Some(host_of(image).to_owned()), Some(login.password.clone()));
     let bare = DockerCredentials { serveraddress, ..DockerCredentials::default() };

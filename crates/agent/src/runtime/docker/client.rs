@@ -10,16 +10,16 @@ use bollard::Docker;
 
 use crate::{counters::Calls, runtime::engine::EngineFacts};
 
-/// Longest wait for an ordinary call. Starts take 0.3 s on an idle machine and some seconds on a
-/// busy one.
+/// Maximum wait for an ordinary call. Starts take 0.3 s on an idle host and some seconds on a busy
+/// one.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest wait for a request that only reads: a stuck container must not delay the others for
+/// Maximum wait for a request that only reads: a stuck container must not delay the others for
 /// long.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(15);
-/// Longest wait for the daemon to answer a ping or report its API version.
+/// Maximum wait for the daemon to answer a ping or report its API version.
 pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest pull. An unreachable registry costs 20 s before the pull fails; large images take
-/// minutes.
+/// Maximum time for a pull. An unreachable registry costs 20 s before the pull fails; large images
+/// take minutes.
 pub(super) const PULL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// A connection to a Docker daemon. Cheap to clone.
@@ -31,7 +31,7 @@ pub struct DockerRuntime {
     pub(super) streaming_client: Docker,
     pub(super) socket: Arc<str>,
     pub(super) facts: Arc<Mutex<EngineFacts>>,
-    /// Whether the host refuses negative OOM scores (no `CAP_SYS_RESOURCE`).
+    /// Whether the host rejects negative OOM scores (no `CAP_SYS_RESOURCE`).
     pub(super) oom_refused: Arc<AtomicBool>,
     calls: Arc<Calls>,
 }
@@ -64,7 +64,7 @@ impl DockerRuntime {
         self.calls.clone()
     }
 
-    /// Waits up to `limit` for the answer to a request, and counts the result.
+    /// Waits up to `limit` for the response to a request, and counts the result.
     pub(super) async fn call<T>(
         &self,
         limit: Duration,
@@ -80,18 +80,19 @@ impl DockerRuntime {
     }
 }
 
-/// Waits up to `limit` for the answer to a request, without counting it.
+/// Waits up to `limit` for the response to a request, without counting it.
 pub(super) async fn with_timeout<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, bollard::errors::Error>>,
 ) -> Result<T, Error> {
     match tokio::time::timeout(limit, call).await {
         Ok(result) => result.map_err(error),
-        Err(_) => Err(Error::Unreachable(format!("no answer within {}s", limit.as_secs()))),
+        Err(_) => Err(Error::Unreachable(format!("no response within {}s", limit.as_secs()))),
     }
 }
 
-/// An answer of the daemon is a refusal; any other error means that the state is unknown.
+/// An error response from the daemon is a rejection; any other error means that the state is
+/// unknown.
 pub(super) fn error(e: bollard::errors::Error) -> Error {
     use bollard::errors::Error as E;
     match e {

@@ -1,4 +1,4 @@
-//! The life cycle of sandboxes and containers in Docker.
+//! The lifecycle of sandboxes and containers in Docker.
 
 use std::sync::{PoisonError, atomic::Ordering};
 
@@ -146,15 +146,15 @@ impl ContainerService for DockerRuntime {
                 if score >= 0 {
                     return Err(Error::Refused(message));
                 }
-                // Without CAP_SYS_RESOURCE the kernel refuses negative scores, and runc's message
-                // does not say so. The container is made again without a score, and then starts or
-                // fails for its true reason. Several containers may have been made with a score
-                // before the first refusal.
+                // Without CAP_SYS_RESOURCE the kernel rejects negative scores, and runc's message
+                // does not say so. The container is recreated without a score, and then starts or
+                // fails for its actual reason. Several containers may have been created with a
+                // score before the first rejection.
                 self.oom_refused.store(true, Ordering::Relaxed);
                 self.remove(id).await?;
                 Ok(Some(format!(
-                    "this host refuses negative OOM scores (is CAP_SYS_RESOURCE missing?); \
-                     Guaranteed pods are not protected from the OOM killer: {message}"
+                    "this host does not allow negative OOM scores (is CAP_SYS_RESOURCE missing?); Guaranteed pods \
+                     are not protected from the OOM killer: {message}"
                 )))
             }
             Err(e) => Err(e),
@@ -252,8 +252,8 @@ impl DockerRuntime {
         let name = image.source.as_deref().unwrap_or_default();
         let found = self.call(READ_TIMEOUT, self.client.inspect_image(name)).await?;
         bodies::layers_mount(image, found.graph_driver).ok_or_else(|| {
-            let text = "a volume that is a part of an image (subPath), or an image that is not \
-                        stored by overlay2, needs Docker 28 or newer on the node";
+            let text = "an image volume with a subPath, or with an image that is not stored by overlay2, requires Docker \
+                 28 or newer on the node";
             Error::Refused(text.to_owned())
         })
     }

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::runtime::{engine::ImageService, pause_image};
 
-/// The configuration of the system's containerd; most machines have none, or one without `root`.
+/// The configuration of the system's containerd; most hosts have none, or one without `root`.
 const CONTAINERD_CONFIG: &str = "/etc/containerd/config.toml";
 
 /// The directory of the system's containerd, when it stores the images (the default of Docker 29).
@@ -69,8 +69,8 @@ impl ImageService for DockerRuntime {
 
     async fn pull(&self, image: &str, logins: &[Login]) -> Result<(), Error> {
         let own = logins::for_image(&logins::config_path(), image).await;
-        // When all logins are refused, the event shows the last refusal, not that of an anonymous
-        // pull.
+        // When all credentials are rejected, the event shows the last rejection, not that of an
+        // anonymous pull.
         let mut result = None;
         for login in logins.iter().chain(&own.logins) {
             result = Some(self.pull_as(image, Some(bodies::credentials(login, image))).await);
@@ -78,7 +78,7 @@ impl ImageService for DockerRuntime {
                 break;
             }
         }
-        // An expired login of the node must not keep public images away.
+        // The node's expired credentials must not prevent pulls of public images.
         if logins.is_empty() && !matches!(result, Some(Ok(()))) {
             let anonymous = self.pull_as(image, None).await;
             result = result.filter(|_| anonymous.is_err()).or(Some(anonymous));

@@ -1,7 +1,7 @@
-//! The node's own logins to registries.
+//! The node's own registry credentials.
 //!
 //! `docker login` stores them in the configuration of Docker's client, which the engine never
-//! reads. The file is read for each pull, so a new login or token acts at once.
+//! reads. The file is read for each pull, so a new login or token takes effect immediately.
 
 use std::{
     io,
@@ -13,7 +13,7 @@ use agent_core::pod::registry::{ClientConfig, HelperCall, Login};
 
 use crate::command::{CommandError, Netns, run};
 
-/// Longest wait for a credential helper, which may ask a cloud provider for a token.
+/// Maximum wait for a credential helper, which may ask a cloud provider for a token.
 const HELPER: Duration = Duration::from_secs(30);
 
 /// The node's logins for one image.
@@ -49,10 +49,10 @@ pub(super) async fn for_image(path: &Path, image: &str) -> NodeLogins {
 }
 
 async fn call_helper(call: &HelperCall) -> NodeLogins {
-    let none = || format!("{} has no login for {}", call.program, call.server);
+    let none = || format!("{} has no credentials for {}", call.program, call.server);
     let login = match run(&Netns::own(), &call.program, &["get"], &call.server, HELPER).await {
         Ok(output) => call.login(&output).ok_or_else(none),
-        // The fault reaches the pod's events, and the output of a helper may be confidential.
+        // The error appears in the pod's events, and a helper's output may be confidential.
         Err(error @ CommandError::Failed { .. }) => {
             tracing::debug!(event = "credential helper failed", %error);
             Err(none())

@@ -7,16 +7,16 @@ use streaming::Source;
 
 use crate::runtime::engine::Demultiplexer;
 
-/// Bytes of a frame's head: source, three zeros, length.
+/// Size of a frame header: source, three zeros, length.
 const HEAD_BYTES: usize = 8;
 
 /// The error for bytes that are not in Docker's format; most likely the container has a terminal,
 /// whose stream has no frames.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("byte {0} does not begin one of Docker's frames")]
+#[error("invalid first byte {0} in a Docker stream frame")]
 pub struct Error(u8);
 
-/// Splits a stream into frames. Keeps less than one head; the bodies are passed on at once.
+/// Splits a stream into frames. Buffers less than one header; payloads are passed on immediately.
 #[derive(Debug, Default)]
 pub struct Frames {
     head: Vec<u8>,

@@ -23,7 +23,7 @@ const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 /// nodes.
 const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 
-/// Docker's option for the largest packet of its containers.
+/// Docker's option for the MTU of its containers.
 const MTU: &str = "com.docker.network.driver.mtu";
 
 impl NetworkService for DockerRuntime {
@@ -51,7 +51,7 @@ impl NetworkService for DockerRuntime {
     }
 
     async fn remove_network(&self, name: &str) -> Result<(), Error> {
-        let what = format!("remove the Docker network {name}");
+        let what = format!("cannot remove Docker network {name}");
         match within_deadline(&what, self.client.remove_network(name)).await {
             Err(error) if is_absent(&error) => Ok(()),
             other => other,
@@ -60,7 +60,7 @@ impl NetworkService for DockerRuntime {
 }
 
 async fn inspect(docker: &Docker, want: &Network) -> Result<Option<NetworkInspect>, Error> {
-    let what = format!("look at the Docker network {}", want.bridge);
+    let what = format!("cannot inspect Docker network {}", want.bridge);
     match within_deadline(&what, docker.inspect_network(&want.bridge, None)).await {
         Ok(found) => Ok(Some(found)),
         Err(error) if is_absent(&error) => Ok(None),
@@ -83,7 +83,7 @@ async fn create(docker: &Docker, want: &Network, mtu: u32) -> Result<(), Error> 
         options: Some(options.map(|(k, v)| (k.to_owned(), v.to_owned())).into_iter().collect()),
         ..NetworkCreateRequest::default()
     };
-    let what = format!("make the Docker network {} ({})", want.bridge, want.pods);
+    let what = format!("cannot create Docker network {} ({})", want.bridge, want.pods);
     within_deadline(&what, docker.create_network(request)).await.map(drop)
 }
 

@@ -86,7 +86,7 @@ fn convert(stats: &ContainerStatsResponse) -> ContainerStats {
     }
 }
 
-/// One figure of the memory, under the first of these names that the kernel has.
+/// One memory statistic, under the first of these names that the kernel reports.
 fn memory_part<const N: usize>(stats: &ContainerStatsResponse, names: [&str; N]) -> u64 {
     let parts = stats.memory_stats.as_ref().and_then(|m| m.stats.as_ref());
     names.iter().find_map(|name| parts?.get(*name)).copied().unwrap_or_default()

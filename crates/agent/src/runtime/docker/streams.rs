@@ -27,8 +27,8 @@ use crate::runtime::engine::{
     Attachment, Demultiplexer, ExecResult, LogOptions, LogStream, Process, StreamService, Wire,
 };
 
-/// Most bytes of Docker's message for a refusal.
-const REFUSAL_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of Docker's error message.
+const ERROR_BODY_BYTES_MAX: usize = 64 << 10;
 
 impl StreamService for DockerRuntime {
     fn logs(&self, id: &str, options: &LogOptions) -> LogStream {
@@ -92,7 +92,7 @@ impl StreamService for DockerRuntime {
         };
         match tokio::time::timeout(timeout, run).await {
             Ok(result) => result.map_err(error),
-            // The command counts as timed out only if the daemon still answers.
+            // The command counts as timed out only if the daemon still responds.
             Err(_) => {
                 self.call(PING_TIMEOUT, self.client.ping()).await?;
                 Ok(ExecResult::TimedOut)
@@ -128,11 +128,11 @@ impl StreamService for DockerRuntime {
         let path =
             format!("/containers/{container}/attach?stream=1&stdout=1&stderr=1&stdin={stdin}");
         let wire = self.upgrade(&path, &Value::Null).await?;
-        // Docker takes a connection to an ended container, and keeps it open until the next start.
-        // Clients read the log instead when they get an error.
+        // Docker accepts a connection to an exited container, and keeps it open until the next
+        // start. Clients read the log instead when they get an error.
         let seen = self.call(READ_TIMEOUT, self.client.inspect_container(container, None)).await?;
         if seen.state.and_then(|state| state.running) != Some(true) {
-            return Err(Error::NotFound(format!("container {container} has ended")));
+            return Err(Error::NotFound(format!("container {container} has exited")));
         }
         Ok(Attachment {
             wire,
@@ -168,7 +168,7 @@ impl DockerRuntime {
         let connecting = tokio::time::timeout(CALL_TIMEOUT, hijack(&self.socket, path, body));
         connecting
             .await
-            .map_err(|_| Error::Unreachable(format!("no answer within {CALL_TIMEOUT:?}")))?
+            .map_err(|_| Error::Unreachable(format!("no response within {CALL_TIMEOUT:?}")))?
     }
 }
 
@@ -205,7 +205,7 @@ async fn hijack(socket: &str, path: &str, body: &Value) -> Result<Wire, Error> {
 
 async fn refusal(answer: hyper::Response<hyper::body::Incoming>) -> Error {
     let status = answer.status();
-    let body = Limited::new(answer.into_body(), REFUSAL_BYTES_MAX).collect().await;
+    let body = Limited::new(answer.into_body(), ERROR_BODY_BYTES_MAX).collect().await;
     let body = body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
     let json: Value = serde_json::from_slice(&body).unwrap_or_default();
     let message = json["message"].as_str().map(str::to_owned);

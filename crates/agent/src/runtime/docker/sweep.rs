@@ -9,7 +9,8 @@ use agent_core::runtime::Error;
 
 /// Time between two lists: longer than the engine needs to create a container.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
-/// Most lists. Containers that appear after that come from a process that keeps creating them.
+/// Maximum number of listings. Containers that appear after that come from a process that keeps
+/// creating them.
 const ROUNDS_MAX: usize = 10;
 /// The number of empty lists in a row that end the removal.
 const QUIET_ROUNDS: usize = 2;
@@ -43,8 +44,8 @@ where
         for id in ids {
             match remove(id.clone()).await {
                 Ok(()) | Err(Error::NotFound(_)) => {}
-                // The next round tries again: the engine refuses while it starts or removes the
-                // container.
+                // The next round retries: the engine rejects the request while it starts or removes
+                // the container.
                 Err(error) => problems.push(format!("container {id}: {error}")),
             }
         }
@@ -64,7 +65,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the removed containers and the problems, for these lists and refused removals.
+    /// Returns the removed containers and the problems, for these lists and rejected removals.
     async fn check(lists: &[&[&str]], refused: &[&str]) -> (Vec<String>, Vec<String>) {
         let (round, removed) = (Cell::new(0), RefCell::new(Vec::new()));
         let list = || {

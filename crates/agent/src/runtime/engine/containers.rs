@@ -1,4 +1,4 @@
-//! The life cycle of sandboxes and containers.
+//! The lifecycle of sandboxes and containers.
 
 use std::{
     collections::BTreeMap,
@@ -126,7 +126,7 @@ pub enum ContainerMount {
 
 /// Creates, inspects, stops and removes sandboxes and containers.
 pub trait ContainerService: Send + Sync {
-    /// The engine's version; `None` when it does not answer.
+    /// The engine's version; `None` when it does not respond.
     fn version(&self) -> impl Future<Output = Option<String>> + Send;
 
     /// The engine's settings as of the last [`watch`](Self::watch).
@@ -162,7 +162,7 @@ pub trait ContainerService: Send + Sync {
         config: ContainerConfig,
     ) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Starts a sandbox or container. Returns a warning when the node refused a setting; the
+    /// Starts a sandbox or container. Returns a warning when the node rejected a setting; the
     /// container is then removed, and its next creation leaves the setting out.
     fn start(&self, id: &str) -> impl Future<Output = Result<Option<String>, Error>> + Send;
 
@@ -191,6 +191,6 @@ pub trait ContainerService: Send + Sync {
     fn remove_all_containers(&self) -> impl Future<Output = Vec<String>> + Send;
 
     /// The bytes that a container wrote to its writable layer and its log; `None` when the engine
-    /// does not answer.
+    /// does not respond.
     fn written_bytes(&self, id: &str) -> impl Future<Output = Option<u64>> + Send;
 }

@@ -44,13 +44,13 @@ pub trait ImageService: Send + Sync {
         reference: &str,
     ) -> impl Future<Output = Result<Option<u64>, Error>> + Send;
 
-    /// Removes a name of an image, and with its last name the image. The engine refuses while a
-    /// container uses the image.
+    /// Removes a name of an image, and with its last name the image. The engine rejects this while
+    /// a container uses the image.
     fn remove_image(&self, reference: &str) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Removes the sandbox images that no container uses. Returns a message for each failure.
     fn remove_sandbox_images(&self) -> impl Future<Output = Vec<String>> + Send;
 
-    /// The directory with images and writable layers; `None` when the engine does not answer.
+    /// The directory with images and writable layers; `None` when the engine does not respond.
     fn storage_root(&self) -> impl Future<Output = Option<PathBuf>> + Send;
 }

@@ -1,7 +1,7 @@
 //! The interface of a container engine, one trait for each concern.
 //!
 //! An engine implements the five services and nothing else. Every call has a timeout, unless its
-//! description says otherwise; an engine that does not answer gives
+//! description says otherwise; an engine that does not respond gives
 //! [`Unreachable`](agent_core::runtime::Error::Unreachable).
 
 mod containers;

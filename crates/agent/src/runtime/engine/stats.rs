@@ -18,18 +18,19 @@ pub struct ContainerStats {
     pub detail: Detail,
 }
 
-/// cAdvisor's figures beside CPU time and memory in use; counts since the container started.
+/// cAdvisor's statistics other than CPU time and memory in use; counted since the container
+/// started.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Detail {
-    /// CPU time in the container's programs, in seconds.
+    /// CPU time in user mode, in seconds.
     pub cpu_user_seconds: f64,
     /// CPU time in the kernel, in seconds.
     pub cpu_system_seconds: f64,
     /// Periods for which the CPU limit was checked.
     pub cpu_periods: u64,
-    /// Periods in which the CPU limit held the container back.
+    /// Periods in which the container was throttled.
     pub cpu_throttled_periods: u64,
-    /// The time for which the CPU limit held the container back, in seconds.
+    /// The time for which the container was throttled, in seconds.
     pub cpu_throttled_seconds: f64,
     /// The container's memory, file pages included.
     pub memory_bytes: u64,
@@ -37,7 +38,7 @@ pub struct Detail {
     pub rss_bytes: u64,
     /// File pages.
     pub cache_bytes: u64,
-    /// The container's memory limit; without a limit, the machine's memory.
+    /// The container's memory limit; without a limit, the host's memory.
     pub memory_limit_bytes: u64,
     /// The bytes read from and written to each disk.
     pub disks: BTreeMap<String, (u64, u64)>,

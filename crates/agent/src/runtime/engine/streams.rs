@@ -23,8 +23,8 @@ pub struct LogOptions {
 /// A part of a log.
 pub type LogStream = BoxStream<'static, Result<hyper::body::Bytes, Error>>;
 
-/// A connection to a process or a port on the machine. Shutting down the writing side ends the
-/// input of the other end, and leaves the reading side open.
+/// A connection to a process or a port on the host. Shutting down the writing side ends the input
+/// of the other end, and leaves the reading side open.
 pub type Wire = Box<dyn Duplex>;
 
 /// A process and the connection to its input and outputs.
@@ -62,7 +62,7 @@ pub enum ExecResult {
         /// The beginning of stdout and stderr, interleaved.
         output: Vec<u8>,
     },
-    /// The command did not end in time, although the engine answers.
+    /// The command timed out, although the engine is responding.
     TimedOut,
 }
 

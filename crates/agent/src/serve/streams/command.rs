@@ -13,8 +13,8 @@ use tokio::{
 use super::{CHUNK_BYTES, PIECES_MAX};
 use crate::runtime::engine::{Attachment, Demultiplexer, Process, StreamService, Wire};
 
-/// Milliseconds before each check of a command whose outputs have ended; the engine notices its end
-/// a little later.
+/// Milliseconds before each check of a command whose outputs have closed; the engine notices its
+/// exit a little later.
 const EXIT_POLLS_MS: [u64; 8] = [0, 10, 50, 100, 500, 1000, 3000, 5000];
 
 /// A command to run, or a container to attach to.
@@ -141,7 +141,7 @@ async fn drain(
     command: &Command,
     out: &mpsc::Sender<Out>,
 ) -> std::io::Result<()> {
-    let gone = |_| std::io::Error::other("the client has gone");
+    let gone = |_| std::io::Error::other("the client disconnected");
     let mut buffer = vec![0; CHUNK_BYTES];
     loop {
         let read = match from.read(&mut buffer).await {
@@ -174,6 +174,7 @@ async fn exit<E: StreamService>(engine: &E, exec: &str) -> Result<StreamEnd, Err
             None => {}
         }
     }
-    let text = "the command's outputs are closed, but it still runs: its end is not known";
+    let text =
+        "the command closed stdout and stderr but is still running; its exit code is unknown";
     Err(Error::Refused(text.to_owned()))
 }

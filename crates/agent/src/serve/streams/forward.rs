@@ -19,10 +19,10 @@ use crate::runtime::{
     engine::{ContainerEngine, Duplex, Wire},
 };
 
-/// Most connections of one port-forward at a time; a browser opens a few dozen.
+/// Maximum number of connections of one port-forward at a time; a browser opens a few dozen.
 const CONNECTIONS_MAX: usize = 256;
 
-/// Most connections for which only one of the two streams is open.
+/// Maximum number of connections for which only one of the two streams is open.
 const HALVES_MAX: usize = 64;
 
 /// The pod for the connections.
@@ -35,7 +35,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Connects to a port of the pod; an error has Kubernetes' words.
+    /// Connects to a port of the pod; an error has Kubernetes' wording.
     pub(super) async fn connect<E: ContainerEngine>(
         &self,
         runtime: &PodRuntime<E>,
@@ -124,7 +124,7 @@ impl Each {
         let (id, gone) = (data.id, data.gone.clone());
         let connected = match data.header("port").parse() {
             Ok(port) => target.connect(runtime, port).await,
-            Err(_) => Err(format!("{:?} is not a port", data.header("port"))),
+            Err(_) => Err(format!("{:?} is not a valid port", data.header("port"))),
         };
         let done = match connected {
             Err(why) => self.refuse(id, why).await,

@@ -1,4 +1,4 @@
-//! The routes for each type of stream, and the answers to requests without one.
+//! The routes for each type of stream, and the responses to requests without one.
 
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ impl<E: Clone> Clone for Streams<E> {
 }
 
 /// Serves exec, attach, port-forward and connections for proxies, for the pods of this node. The
-/// caller's rights are already checked.
+/// caller is already authorized.
 pub fn router<E: ContainerEngine>(pods: PodsHandle<E>) -> Router {
     let streams = Streams { pods, slots: Arc::new(Semaphore::new(STREAMS_MAX)) };
     Router::new()
@@ -166,7 +166,9 @@ fn ports(query: &[(String, String)]) -> Result<Vec<u16>, Refusal> {
     match ports.len() {
         1..=PORTS_MAX => Ok(ports),
         0 => Err((StatusCode::BAD_REQUEST, "query parameter \"ports\" is required".to_owned())),
-        n => Err((StatusCode::BAD_REQUEST, format!("{n} ports, at most {PORTS_MAX}"))),
+        n => {
+            Err((StatusCode::BAD_REQUEST, format!("{n} ports requested; the limit is {PORTS_MAX}")))
+        }
     }
 }
 
@@ -179,10 +181,10 @@ async fn dial<E: ContainerEngine>(
     let slot = streams.slot()?;
     let location =
         streams.pods.find(&namespace, &pod, PodTarget::Sandbox).await.map_err(refusal)?;
-    let no_address = || (StatusCode::BAD_GATEWAY, format!("pod {pod:?} has no address"));
+    let no_address = || (StatusCode::BAD_GATEWAY, format!("pod {pod:?} has no IP address"));
     let ip = location.ip.ok_or_else(no_address)?;
     let tls = query.iter().any(|(name, value)| name == "tls" && value == "true");
-    if !asks_for(request.headers(), DIAL) {
+    if !requests_protocol(request.headers(), DIAL) {
         return Err(no_upgrade());
     }
     let wire = tunnel::dial(ip, port, tls).await.map_err(|e| (StatusCode::BAD_GATEWAY, e))?;
@@ -199,7 +201,9 @@ async fn dial<E: ContainerEngine>(
 impl<E> Streams<E> {
     fn slot(&self) -> Result<OwnedSemaphorePermit, Refusal> {
         let full = |_| {
-            let text = format!("{STREAMS_MAX} streams are open on this node: close some");
+            let text = format!(
+                "this node has reached its limit of {STREAMS_MAX} open streams; close some and try again"
+            );
             (StatusCode::TOO_MANY_REQUESTS, text)
         };
         self.slots.clone().try_acquire_owned().map_err(full)
@@ -214,11 +218,11 @@ fn refusal(missing: Missing) -> Refusal {
     }
 }
 
-/// The protocol that the client asked for.
+/// The protocol that the client requested.
 enum Handshake {
     /// WebSocket messages in this subprotocol (empty for a client that named none).
     WebSocket(WebSocketUpgrade, String),
-    /// SPDY in this protocol, with the answer that accepts it.
+    /// SPDY in this protocol, with the response that accepts it.
     Spdy(OnUpgrade, &'static str, Response),
 }
 
@@ -229,7 +233,7 @@ impl Handshake {
         in_messages: &[&'static str],
         in_spdy: &[&'static str],
     ) -> Result<Self, Refusal> {
-        if asks_for(request.headers(), "websocket") {
+        if requests_protocol(request.headers(), "websocket") {
             let (mut parts, _) = request.into_parts();
             let upgrade = WebSocketUpgrade::from_request_parts(&mut parts, &()).await;
             let upgrade = upgrade.map_err(|e| (e.status(), e.body_text()))?;
@@ -244,7 +248,7 @@ impl Handshake {
                 false => Ok(Self::WebSocket(upgrade, chosen)),
             };
         }
-        if !asks_for(request.headers(), UPGRADE) {
+        if !requests_protocol(request.headers(), UPGRADE) {
             return Err(no_upgrade());
         }
         let spoken = spoken(request.headers());
@@ -256,7 +260,7 @@ impl Handshake {
     }
 }
 
-fn asks_for(headers: &HeaderMap, protocol: &str) -> bool {
+fn requests_protocol(headers: &HeaderMap, protocol: &str) -> bool {
     let named = headers.get(header::UPGRADE).and_then(|value| value.to_str().ok());
     named.is_some_and(|named| named.eq_ignore_ascii_case(protocol))
 }

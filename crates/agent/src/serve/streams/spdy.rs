@@ -31,11 +31,11 @@ pub(super) const COMMAND_PROTOCOLS: [&str; 4] =
 /// The protocol of port-forward over SPDY.
 pub(super) const FORWARD_PROTOCOLS: [&str; 1] = ["portforward.k8s.io"];
 
-/// Most opened streams that wait for the task of the connection.
-const OPENED_MAX: usize = 64;
+/// Maximum number of opened streams that wait for the task of the connection.
+const PENDING_STREAMS_MAX: usize = 64;
 
-/// Most answers that wait for the connection.
-const ANSWERS_MAX: usize = 8;
+/// Maximum number of responses that wait for the connection.
+const RESPONSES_MAX: usize = 8;
 
 /// A stream that the client opened.
 pub(super) struct Stream {
@@ -63,7 +63,7 @@ enum Answer {
     End,
 }
 
-/// The error of a connection that accepts no more answers.
+/// The error of a connection that accepts no more responses.
 pub(super) struct Hangup;
 
 /// Sends answers on streams. Waits while the client is slow.
@@ -102,8 +102,8 @@ impl Connection {
     pub(super) fn start(io: impl Duplex) -> Self {
         let (from, to) = tokio::io::split(io);
         let activity = Arc::new(Activity::default());
-        let (opened, streams) = mpsc::channel(OPENED_MAX);
-        let (sender, answers) = mpsc::channel(ANSWERS_MAX);
+        let (opened, streams) = mpsc::channel(PENDING_STREAMS_MAX);
+        let (sender, answers) = mpsc::channel(RESPONSES_MAX);
         let answering = Answers(sender);
         let reader = Reader {
             decoder: Decoder::default(),

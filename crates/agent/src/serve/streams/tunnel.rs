@@ -14,7 +14,7 @@ use tokio::{
 use super::{CHUNK_BYTES, websocket};
 use crate::runtime::{engine::Wire, pod_network};
 
-/// Longest time for a connection to a pod, with its handshake.
+/// Maximum time for a connection to a pod, with its handshake.
 const CONNECT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// The bytes in a WebSocket's messages, in both directions.

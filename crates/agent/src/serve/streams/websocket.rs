@@ -21,8 +21,8 @@ use crate::runtime::{
     engine::{ContainerEngine, StreamService},
 };
 
-/// Most bytes of one message. Some clients send all their input at once; the largest observed
-/// messages have 2 MiB.
+/// Maximum size in bytes of one message. Some clients send all their input at once; the largest
+/// observed messages have 2 MiB.
 pub(super) const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
 type Sink = SplitSink<WebSocket, Message>;

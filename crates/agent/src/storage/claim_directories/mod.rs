@@ -1,13 +1,13 @@
-//! The folders with the data of claims, which outlive pods, agents and clusters.
+//! The directories with PVC data, which outlive pods, agents and clusters.
 //!
-//! `<root>/<id>` holds the data; `<root>/<id>.json` names the claim, so that a new cluster finds
-//! the data again. A deleted folder moves into `<root>/trash`, a restore is prepared in
-//! `<root>/restoring`. To erase a folder, the agent first moves it into `<root>/removed`, which is
-//! quick; the files are deleted later. A label is on the disk before its folder and goes after it,
-//! so a label without a folder means nothing.
+//! `<root>/<id>` contains the data; `<root>/<id>.json` identifies the PVC, so that a new cluster
+//! finds the data again. A deleted directory moves into `<root>/trash`, and a restore is prepared
+//! in `<root>/restoring`. To erase a directory, the agent first moves it into `<root>/removed`,
+//! which is quick; the files are deleted later. A label is written before its directory and removed
+//! after it, so a label without a directory is ignored.
 //!
-//! Where the file system has project quotas, each folder has a project of its own, which the kernel
-//! holds to the size of the claim.
+//! Where the file system has project quotas, each directory has its own project, which the kernel
+//! limits to the size of the PVC.
 
 mod restore;
 mod trash;
@@ -19,7 +19,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use model::{Timestamp, VolumeFolder, fnv1a};
+use model::{Timestamp, VolumeDir, fnv1a};
 use nix::sys::statvfs::statvfs;
 use serde::{Deserialize, Serialize};
 
@@ -30,62 +30,62 @@ use super::{
     size_limit::{QuotaMount, is_limited},
 };
 
-/// The name of the folder with the data of claims, in the agent's folder.
+/// The name of the directory with PVC data, in the agent's directory.
 pub(crate) const VOLUMES: &str = "volumes";
-/// The folder for removed data.
+/// The directory for removed data.
 const REMOVED: &str = "removed";
-/// The folder for deleted data that can still be undeleted.
+/// The directory for deleted data that can still be undeleted.
 const TRASH: &str = "trash";
-/// The folder for the new data of restores while they are written.
+/// The directory for the new data of restores while they are written.
 const RESTORING: &str = "restoring";
-/// The folder for the new data of restores when they are complete.
+/// The directory for the new data of restores when they are complete.
 const RESTORED: &str = "restored";
-/// The group may read, write and enter the folder, and owns its new files.
+/// The group may read, write and enter the directory, and owns its new files.
 const OF_GROUP: u32 = 0o2070;
 /// The version of the label format.
 const VERSION: u32 = 1;
-/// The lowest number of a project: other programs count theirs from 1.
+/// The lowest project ID; other programs number theirs from 1.
 const PROJECT_MIN: u32 = 1 << 31;
 
-/// The folders with the data of claims.
+/// The directories with PVC data.
 #[derive(Clone, Debug)]
 pub struct ClaimDirectories {
     root: PathBuf,
 }
 
-/// The label of a folder, in a file beside it.
+/// The label of a directory, in a file beside it.
 #[derive(Debug, Serialize, Deserialize)]
 struct Label {
     version: u32,
     namespace: String,
     claim: String,
-    /// The project of the folder and its limit, when the file system has quotas.
+    /// The project of the directory and its limit, when the file system has quotas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     limit: Option<Limit>,
-    /// When the folder was moved to the trash.
+    /// When the directory was moved to the trash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deleted_at: Option<Timestamp>,
-    /// The commits that deleted the claim, as `<base>..<tip>`.
+    /// The commits that deleted the PVC, as `<base>..<tip>`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deleted_by: Option<String>,
 }
 
 impl Label {
-    fn of(folder: &VolumeFolder) -> Self {
+    fn of(folder: &VolumeDir) -> Self {
         let (namespace, claim) = (folder.namespace.clone(), folder.claim.clone());
         Self { version: VERSION, namespace, claim, limit: None, deleted_at: None, deleted_by: None }
     }
 
-    fn folder(&self, id: &str) -> VolumeFolder {
+    fn folder(&self, id: &str) -> VolumeDir {
         let (namespace, claim) = (self.namespace.clone(), self.claim.clone());
-        VolumeFolder { namespace, claim, id: id.to_owned() }
+        VolumeDir { namespace, claim, id: id.to_owned() }
     }
 
     fn read(path: &Path) -> io::Result<Self> {
         Ok(serde_json::from_slice(&fs::read(path)?)?)
     }
 
-    /// Replaces the file in one step, and returns when it is on the disk.
+    /// Replaces the file atomically, and syncs it to disk.
     fn write(&self, path: &Path) -> io::Result<()> {
         let directory = path.parent().unwrap_or(path);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -98,23 +98,24 @@ impl Label {
     }
 }
 
-/// The limit of a folder.
+/// The limit of a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Limit {
     project: u32,
     bytes: u64,
 }
 
-/// The space of a claim's folder.
+/// The space of a PVC's directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FolderSpace {
-    /// The claim with the folder.
-    pub folder: VolumeFolder,
-    /// The size of the claim where the file system limits folders, else that of the file system.
+pub struct DirectorySpace {
+    /// The PVC and its directory.
+    pub folder: VolumeDir,
+    /// The size of the PVC if the file system enforces limits, otherwise the size of the file
+    /// system.
     pub size_bytes: u64,
     /// The part of it that is free.
     pub free_bytes: u64,
-    /// The number of files that it may have, and the number of those that it may still get.
+    /// The total and the free number of inodes.
     pub files: (u64, u64),
 }
 
@@ -124,22 +125,22 @@ impl ClaimDirectories {
         Self { root: root.into() }
     }
 
-    /// The directory that holds the folders.
+    /// The parent of the PVC directories.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// The path of the folder with this id. The directories of the agent itself are refused: a
+    /// The path of the directory with this id. The agent's own directories are rejected: a
     /// PersistentVolume must not mount the trash.
     pub fn path(&self, id: &str) -> io::Result<PathBuf> {
         if [REMOVED, TRASH, RESTORING, RESTORED].contains(&id) {
-            return Err(io::Error::other(format!("{id:?} cannot name a volume")));
+            return Err(io::Error::other(format!("{id:?} is not a valid volume name")));
         }
         Ok(self.root.join(component(id)?))
     }
 
-    /// The folder with this id and its claim.
-    pub fn folder(&self, id: &str) -> io::Result<VolumeFolder> {
+    /// The directory with this id and its PVC.
+    pub fn folder(&self, id: &str) -> io::Result<VolumeDir> {
         Ok(self.read_label(id)?.folder(id))
     }
 
@@ -147,9 +148,9 @@ impl ClaimDirectories {
         Ok(self.root.join(format!("{}.json", component(id)?)))
     }
 
-    /// Creates a folder that all users may write to, unless it exists. The label is written first,
-    /// because a folder without a label would never be found again.
-    pub fn make(&self, folder: &VolumeFolder) -> io::Result<()> {
+    /// Creates a world-writable directory, unless it exists. The label is written first, because a
+    /// directory without a label would never be found again.
+    pub fn make(&self, folder: &VolumeDir) -> io::Result<()> {
         let (path, label) = (self.path(&folder.id)?, self.label(&folder.id)?);
         if path.is_dir() && label.is_file() {
             return Ok(());
@@ -162,9 +163,9 @@ impl ClaimDirectories {
         sync(&self.root)
     }
 
-    /// Makes a folder ready for a pod. A missing folder is created only for a volume that has had
-    /// no data yet.
-    pub fn prepare(&self, folder: &VolumeFolder, must_exist: bool) -> io::Result<PathBuf> {
+    /// Makes a directory ready for a pod. A missing directory is created only for a volume that has
+    /// had no data yet.
+    pub fn prepare(&self, folder: &VolumeDir, must_exist: bool) -> io::Result<PathBuf> {
         if must_exist || self.is_restoring(&folder.id) || self.trash().path(&folder.id)?.is_dir() {
             self.mountable(folder)?;
         }
@@ -172,17 +173,17 @@ impl ClaimDirectories {
         self.path(&folder.id)
     }
 
-    /// The path of a folder that exists and is not being restored.
-    pub fn mountable(&self, folder: &VolumeFolder) -> io::Result<PathBuf> {
+    /// The path of a directory that exists and is not being restored.
+    pub fn mountable(&self, folder: &VolumeDir) -> io::Result<PathBuf> {
         let (path, claim) = (self.path(&folder.id)?, &folder.claim);
         if self.is_restoring(&folder.id) {
-            let text = format!("`mainstay volume restore` is replacing the data of claim {claim}");
+            let text = format!("`mainstay volume restore` is replacing the data of PVC {claim}");
             return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
         }
         if !path.is_dir() {
             let text = format!(
-                "the data of claim {claim} are missing from {}: mount their disk, restore a backup \
-                 with `mainstay volume restore`, or delete the claim to start empty",
+                "the data of PVC {claim} is missing from {}; mount its disk, restore a backup with `mainstay \
+                 volume restore`, or delete the PVC to start with an empty volume",
                 path.display()
             );
             return Err(io::Error::new(io::ErrorKind::NotFound, text));
@@ -190,19 +191,20 @@ impl ClaimDirectories {
         Ok(path)
     }
 
-    /// All folders with a label, sorted by claim.
-    pub fn list(&self) -> io::Result<Vec<VolumeFolder>> {
+    /// All directories with a label, sorted by PVC.
+    pub fn list(&self) -> io::Result<Vec<VolumeDir>> {
         let mut all: Vec<_> = self.labels()?.iter().map(|(id, label)| label.folder(id)).collect();
         all.sort();
         Ok(all)
     }
 
-    /// The labels of the folders that exist, by id. A damaged label hides only its own folder.
+    /// The labels of the directories that exist, by id. A damaged label hides only its own
+    /// directory.
     fn labels(&self) -> io::Result<Vec<(String, Label)>> {
         let mut all = vec![];
         for name in names(&self.root)? {
             let Some(id) = name.strip_suffix(".json") else { continue };
-            // In this order: a restore moves the folder away only while it is marked.
+            // In this order: a restore moves the directory away only while it is marked.
             if !self.path(id)?.is_dir() && !self.is_swapping(id) && !self.path(id)?.is_dir() {
                 continue;
             }
@@ -223,12 +225,12 @@ impl ClaimDirectories {
         label.write(&self.label(id)?)
     }
 
-    /// The reason why the sizes of claims are not held here; `None` where they are.
+    /// The reason why PVC sizes are not enforced here; `None` if they are.
     pub fn why_unlimited(&self) -> Option<String> {
         QuotaMount::of(&self.root).err()
     }
 
-    /// Holds a folder to a size, where the file system can do that.
+    /// Limits a directory to a size, if the file system supports it.
     pub fn limit(&self, id: &str, bytes: u64) -> io::Result<()> {
         let path = self.path(id)?;
         let mut label = self.read_label(id)?;
@@ -249,22 +251,22 @@ impl ClaimDirectories {
         self.write_label(id, &label)
     }
 
-    /// A number that no other folder has: two folders with one number would share their limit.
+    /// An unused project ID: two directories with the same ID would share their limit.
     fn free_project(&self, id: &str) -> io::Result<u32> {
         let labels = self.labels()?.into_iter().chain(self.trash().labels()?);
         let taken: BTreeSet<u32> = labels.filter_map(|(_, one)| Some(one.limit?.project)).collect();
         let first = (fnv1a(id.as_bytes()) % u64::from(PROJECT_MIN)) as u32;
         let numbers = (0..PROJECT_MIN).map(|n| PROJECT_MIN + first.wrapping_add(n) % PROJECT_MIN);
         let free = numbers.into_iter().find(|number| !taken.contains(number));
-        free.ok_or_else(|| io::Error::other("every project number is taken"))
+        free.ok_or_else(|| io::Error::other("no quota project IDs are available"))
     }
 
-    /// The space of every folder.
-    pub fn spaces(&self) -> io::Result<Vec<FolderSpace>> {
-        let space = |folder: VolumeFolder| {
+    /// The space of every directory.
+    pub fn spaces(&self) -> io::Result<Vec<DirectorySpace>> {
+        let space = |folder: VolumeDir| {
             let found = statvfs(&self.path(&folder.id)?)?;
             let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-            Ok(FolderSpace {
+            Ok(DirectorySpace {
                 folder,
                 size_bytes: bytes(found.blocks()),
                 free_bytes: bytes(found.blocks_available()),
@@ -274,12 +276,12 @@ impl ClaimDirectories {
         self.list()?.into_iter().map(space).collect()
     }
 
-    /// Removes a folder without the trash; the next [`sweep`](Self::sweep) deletes its data.
+    /// Removes a directory without the trash; the next [`sweep`](Self::sweep) deletes its data.
     pub fn remove(&self, id: &str) -> io::Result<()> {
         self.remove_from(self, id)
     }
 
-    /// Removes a folder of `place`, which is this directory or its trash.
+    /// Removes a directory of `place`, which is this directory or its trash.
     fn remove_from(&self, place: &Self, id: &str) -> io::Result<()> {
         let label = place.read_label(id);
         self.discard(&place.path(id)?)?;
@@ -295,26 +297,26 @@ impl ClaimDirectories {
         let Some(meta) = path.metadata().ok() else { return Ok(()) };
         let removed = self.root.join(REMOVED);
         directory(&removed, 0o700)?;
-        // No other directory has this inode, also none that waits for the sweep.
+        // No other directory has this inode, not even one that waits for the sweep.
         absent_is_fine(fs::rename(path, removed.join(meta.ino().to_string())))
     }
 
-    /// Deletes the data of removed folders; for many files this takes long.
+    /// Deletes the data of removed directories; for many files this takes long.
     pub fn sweep(&self) -> io::Result<()> {
         let removed = self.root.join(REMOVED);
         let delete = |name: &String| absent_is_fine(remove_tree(&removed.join(name)));
-        // One folder that cannot be deleted does not keep the others.
+        // A directory that cannot be deleted does not block the others.
         let results: Vec<io::Result<()>> = names(&removed)?.iter().map(delete).collect();
         results.into_iter().collect()
     }
 }
 
-/// Returns when the entries of a directory are on the disk.
+/// Syncs the entries of a directory to disk.
 fn sync(directory: &Path) -> io::Result<()> {
     fs::File::open(directory)?.sync_all()
 }
 
-/// Renames a file or directory, and returns when that is on the disk.
+/// Renames a file or directory, and syncs the change to disk.
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     let parents: BTreeSet<&Path> = [to, from].into_iter().filter_map(Path::parent).collect();
@@ -328,9 +330,9 @@ fn absent_is_fine(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Gives a folder and its files to a group that may read and write them (`fsGroup`). With
-/// `may_keep`, a folder that already has the group is not changed, because it may hold millions of
-/// files.
+/// Changes the group of a directory and its files, and grants that group read and write access
+/// (`fsGroup`). With `may_keep`, a directory that already has the group is not changed, because it
+/// may contain millions of files.
 pub(crate) fn give_to_group(path: &Path, group: u32, may_keep: bool) -> io::Result<()> {
     let meta = fs::metadata(path)?;
     if may_keep && meta.gid() == group && meta.mode() & OF_GROUP == OF_GROUP {
@@ -339,14 +341,14 @@ pub(crate) fn give_to_group(path: &Path, group: u32, may_keep: bool) -> io::Resu
     give_all(&Descriptor::open(path)?, group, 0)
 }
 
-/// Most directories inside each other that get a group; each holds a descriptor and a stack frame.
+/// Maximum nesting depth for a group change; each level uses a descriptor and a stack frame.
 const DEPTH_MAX: usize = 512;
 
-/// A folder gets the group after its files, so that an interrupted change is repeated. Another pod
-/// may use the folder meanwhile, so no name is resolved twice.
+/// A directory gets the group after its files, so that an interrupted change is repeated. Another
+/// pod may use the directory meanwhile, so no name is resolved twice.
 fn give_all(folder: &Descriptor, group: u32, depth: usize) -> io::Result<()> {
     if depth > DEPTH_MAX {
-        let text = format!("fsGroup: more than {DEPTH_MAX} directories are inside each other");
+        let text = format!("fsGroup: directories are nested more than {DEPTH_MAX} levels deep");
         return Err(io::Error::other(text));
     }
     let names = fs::read_dir(folder.path())?.map(|entry| Ok(entry?.file_name()));
@@ -377,8 +379,8 @@ mod tests {
 
     use super::*;
 
-    pub(super) fn folder(claim: &str, id: &str) -> VolumeFolder {
-        VolumeFolder { namespace: "shop".into(), claim: claim.into(), id: id.into() }
+    pub(super) fn folder(claim: &str, id: &str) -> VolumeDir {
+        VolumeDir { namespace: "shop".into(), claim: claim.into(), id: id.into() }
     }
 
     #[test]
@@ -404,7 +406,8 @@ mod tests {
         assert_eq!(names(&again.root.join(REMOVED)).unwrap(), Vec::<String>::new());
     }
 
-    /// Must not happen: a database initialises itself in an empty folder after its disk was lost.
+    /// Must not happen: a database initializes itself in an empty directory after its disk was
+    /// lost.
     #[test]
     fn lost_claim_directory_is_not_recreated_empty() {
         let dir = tempfile::tempdir().unwrap();
@@ -413,7 +416,7 @@ mod tests {
         assert_eq!(folders.prepare(&data, true).unwrap(), path);
         fs::remove_dir(&path).unwrap();
         let error = folders.prepare(&data, true).unwrap_err().to_string();
-        assert!(error.starts_with("the data of claim data are missing from"), "{error}");
+        assert!(error.starts_with("the data of PVC data is missing from"), "{error}");
         assert!(!path.exists());
         assert_eq!(folders.list().unwrap(), [], "the node does not report a label alone");
     }
@@ -428,7 +431,7 @@ mod tests {
         assert_eq!(folders.list().unwrap(), [folder("logs", "u2")]);
     }
 
-    /// Needs root, the tools and a kernel with quotas; other machines skip the test.
+    /// Needs root, the tools and a kernel with quotas; other hosts skip the test.
     #[test]
     fn project_quota_limits_directory_size_where_supported() {
         for make in [&["mkfs.ext4", "-q", "-O", "quota,project"][..], &["mkfs.xfs", "-q"]] {
@@ -466,11 +469,11 @@ mod tests {
         assert_eq!(folders.why_unlimited(), None);
         folders.make(&folder("data", "u1")).unwrap();
         let path = folders.path("u1").unwrap();
-        // Data from before the limit count, too.
+        // Data written before the limit was set counts too.
         fs::create_dir(path.join("sub")).unwrap();
         fs::write(path.join("sub/old"), vec![1; 2 << 20]).unwrap();
         folders.limit("u1", 8 * MIB).unwrap();
-        // Root may pass a limit.
+        // Root can exceed a limit.
         let fits = |megabytes: u32| {
             let mut dd = Command::new("dd");
             dd.args(["if=/dev/zero", "bs=1M", "conv=fsync"]).uid(65534);
@@ -480,8 +483,8 @@ mod tests {
         assert_eq!(folders.spaces().unwrap()[0].size_bytes, 8 * MIB);
         folders.limit("u1", 12 * MIB).unwrap();
         assert!(fits(9) && !fits(11));
-        // What replaces the data has the same limit, and its own space.
-        let restore = folders.begin_restore(&folder("data", "u1")).unwrap();
+        // The replacement data has the same limit, but its own quota.
+        let restore = folders.start_restore(&folder("data", "u1")).unwrap();
         restore.fill(|into| fs::write(into.join("new"), vec![1; 5 << 20])).unwrap();
         restore.commit(Timestamp(1)).unwrap();
         let space = folders.spaces().unwrap().remove(0);

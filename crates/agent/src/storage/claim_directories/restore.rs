@@ -1,9 +1,9 @@
-//! Replaces the data of a folder, whole or not at all, also across a power cut.
+//! Replaces the data of a directory atomically, even across a power failure.
 //!
-//! The new data and their label are written to `restoring/<id>`, and synced. The rename of that
-//! directory to `restored/<id>` decides: an agent that starts discards what is in `restoring`, and
-//! completes what is in `restored`. While either exists, no container mounts the folder. The old
-//! data go to the trash.
+//! The new data and its label are written to `restoring/<id>`, and synced. Renaming that directory
+//! to `restored/<id>` is the commit point: a starting agent discards what is in `restoring`, and
+//! completes what is in `restored`. While either exists, no container mounts the directory. The old
+//! data goes to the trash.
 
 use std::{
     fs, io,
@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use model::{Timestamp, VolumeFolder};
+use model::{Timestamp, VolumeDir};
 use nix::unistd::syncfs;
 
 use super::{ClaimDirectories, Label, RESTORED, RESTORING, absent_is_fine, rename};
@@ -25,23 +25,24 @@ const DATA: &str = "data";
 /// The new label, in the directory of a restore.
 const LABEL: &str = "label.json";
 
-/// A restore that is under way. When it is dropped without a commit, the old data stay.
+/// A restore in progress. If it is dropped without a commit, the old data stays.
 #[derive(Debug)]
 pub struct Restore {
     folders: ClaimDirectories,
-    folder: VolumeFolder,
+    folder: VolumeDir,
     /// The directory in `restoring`; `None` after the commit.
     staging: Option<PathBuf>,
 }
 
 impl ClaimDirectories {
-    /// Begins to replace the data of a folder, which may be missing; keeps new pods away from it.
-    pub fn begin_restore(&self, folder: &VolumeFolder) -> io::Result<Restore> {
+    /// Starts replacing the data of a directory, which may be missing; blocks new pods from
+    /// mounting it.
+    pub fn start_restore(&self, folder: &VolumeDir) -> io::Result<Restore> {
         self.path(&folder.id)?;
         let staging = self.root.join(RESTORING).join(&folder.id);
         directory(&self.root, 0o711)?;
         directory(&self.root.join(RESTORING), 0o700)?;
-        let busy = || io::Error::new(io::ErrorKind::ResourceBusy, "another restore is under way");
+        let busy = || io::Error::new(io::ErrorKind::ResourceBusy, "another restore is in progress");
         match fs::create_dir(&staging) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => return Err(busy()),
             created => created?,
@@ -56,7 +57,7 @@ impl ClaimDirectories {
         self.root.join(RESTORING).join(id).exists() || self.is_swapping(id)
     }
 
-    /// Whether the new data of a folder are complete, but not yet in its place.
+    /// Whether the new data of a directory is complete, but not yet in place.
     pub(super) fn is_swapping(&self, id: &str) -> bool {
         self.root.join(RESTORED).join(id).exists()
     }
@@ -70,11 +71,11 @@ impl ClaimDirectories {
         self.tidy_trash()
     }
 
-    /// Puts complete new data in the place of the old. Can be repeated after any step.
+    /// Replaces the old data with the complete new data. Can be repeated after any step.
     fn swap(&self, id: &str, now: Timestamp) -> io::Result<()> {
         let (restored, path) = (self.root.join(RESTORED).join(id), self.path(id)?);
         if restored.join(DATA).is_dir() {
-            // An empty folder is replaced by the rename.
+            // An empty directory is replaced by the rename.
             if fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_some()) {
                 self.move_to_trash(id, &format!("{id}-{}", now.0), None, now)?;
             }
@@ -89,11 +90,11 @@ impl ClaimDirectories {
 
 impl Restore {
     fn staging(&self) -> io::Result<&Path> {
-        self.staging.as_deref().ok_or_else(|| io::Error::other("the restore has ended"))
+        self.staging.as_deref().ok_or_else(|| io::Error::other("the restore has already finished"))
     }
 
-    /// Lets `write` fill the new folder, and returns when its files are on the disk. The new folder
-    /// has the limit of the old one, but a project of its own, because both exist for a while.
+    /// Lets `write` fill the new directory, and returns when its files are on the disk. The new
+    /// directory has the limit of the old one, but its own project, because both exist for a while.
     pub fn fill(&self, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
         let (folders, id, staging) = (&self.folders, &self.folder.id, self.staging()?);
         let data = staging.join(DATA);
@@ -110,7 +111,7 @@ impl Restore {
             lchown(&data, Some(old.uid()), Some(old.gid()))?;
             fs::set_permissions(&data, old.permissions())?;
             if folders.read_label(id).is_err() {
-                // The old data need a label in the trash.
+                // The old data needs a label in the trash.
                 folders.write_label(id, &Label::of(&self.folder))?;
             }
         }
@@ -118,7 +119,7 @@ impl Restore {
         Ok(syncfs(fs::File::open(staging)?)?)
     }
 
-    /// Makes the filled folder the data of the claim, and returns when that is on the disk.
+    /// Makes the filled directory the PVC's data, and syncs the change to disk.
     pub fn commit(mut self, now: Timestamp) -> io::Result<()> {
         self.decide()?;
         self.folders.swap(&self.folder.id, now)
@@ -150,17 +151,17 @@ mod tests {
 
     const NOW: Timestamp = Timestamp(7);
 
-    /// A folder with old data, and a restore that has written new data.
+    /// A directory with old data, and a restore that has written new data.
     fn filled() -> (tempfile::TempDir, ClaimDirectories, Restore) {
         let dir = tempfile::tempdir().unwrap();
         let (folders, data) = (ClaimDirectories::new(dir.path()), folder("data", "u1"));
         fs::write(folders.prepare(&data, false).unwrap().join("row"), "old").unwrap();
-        let restore = folders.begin_restore(&data).unwrap();
+        let restore = folders.start_restore(&data).unwrap();
         restore.fill(|into| fs::write(into.join("row"), "new")).unwrap();
         (dir, folders, restore)
     }
 
-    /// The data that a pod gets, then those in the trash.
+    /// The data that a pod gets, then the data in the trash.
     fn contents(folders: &ClaimDirectories) -> Vec<String> {
         let trash = folders.list_trash(Retention::default()).unwrap();
         let trash = trash.iter().map(|one| folders.trashed_path(&one.folder.id).unwrap());
@@ -175,7 +176,7 @@ mod tests {
         for refused in [
             folders.prepare(&data, false).map(drop),
             folders.mountable(&data).map(drop),
-            folders.begin_restore(&data).map(drop),
+            folders.start_restore(&data).map(drop),
         ] {
             assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::ResourceBusy);
         }
@@ -217,7 +218,7 @@ mod tests {
     fn a_missing_folder_appears_only_with_its_restored_data() {
         let dir = tempfile::tempdir().unwrap();
         let folders = ClaimDirectories::new(dir.path().join("volumes"));
-        let restore = folders.begin_restore(&folder("data", "u1")).unwrap();
+        let restore = folders.start_restore(&folder("data", "u1")).unwrap();
         restore.fill(|into| fs::write(into.join("row"), "new")).unwrap();
         assert_eq!(folders.list().unwrap(), []);
         restore.commit(NOW).unwrap();

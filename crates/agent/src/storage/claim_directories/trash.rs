@@ -1,12 +1,12 @@
-//! The trash: deleted folders with their labels, in a directory of the same layout.
+//! The trash: deleted directories with their labels, in a directory of the same layout.
 //!
-//! A folder moves by one rename, after its new label is on the disk and before its old label is
+//! A directory moves by one rename, after its new label is on the disk and before its old label is
 //! removed. So after a crash it is in exactly one of the two places, with a label.
 
 use std::{fs, io, path::PathBuf};
 
 use agent_core::storage::trash::Retention;
-use model::{CommitRange, Timestamp, TrashedFolder};
+use model::{CommitRange, Timestamp, TrashedDir};
 
 use super::{ClaimDirectories, Label, TRASH, absent_is_fine, rename};
 use crate::storage::disk::{directory, names};
@@ -16,16 +16,16 @@ impl ClaimDirectories {
         Self::new(self.root.join(TRASH))
     }
 
-    /// The path of a folder in the trash.
+    /// The path of a directory in the trash.
     pub fn trashed_path(&self, id: &str) -> io::Result<PathBuf> {
         self.trash().path(id)
     }
 
-    /// The folders in the trash, the oldest first.
-    pub fn list_trash(&self, retention: Retention) -> io::Result<Vec<TrashedFolder>> {
+    /// The directories in the trash, the oldest first.
+    pub fn list_trash(&self, retention: Retention) -> io::Result<Vec<TrashedDir>> {
         let trashed = |(id, label): (String, Label)| {
             let deleted_at = label.deleted_at.unwrap_or_default();
-            TrashedFolder {
+            TrashedDir {
                 deleted_at,
                 expires_at: deleted_at + retention.0,
                 folder: label.folder(&id),
@@ -37,13 +37,13 @@ impl ClaimDirectories {
         Ok(all)
     }
 
-    /// Moves a folder to the trash.
+    /// Moves a directory to the trash.
     pub fn delete(&self, id: &str, by: Option<&CommitRange>, now: Timestamp) -> io::Result<()> {
         self.move_to_trash(id, id, by, now)?;
         absent_is_fine(fs::remove_file(self.label(id)?))
     }
 
-    /// Moves a folder to the trash, where it has the id `new_id`; its label stays.
+    /// Moves a directory to the trash, where it has the id `new_id`; its label stays.
     pub(super) fn move_to_trash(
         &self,
         id: &str,
@@ -58,12 +58,12 @@ impl ClaimDirectories {
         rename(&self.path(id)?, &trash.path(new_id)?)
     }
 
-    /// Moves a folder out of the trash.
+    /// Moves a directory out of the trash.
     pub fn undelete(&self, id: &str) -> io::Result<()> {
         let (trash, path) = (self.trash(), self.path(id)?);
         let label = Label { deleted_at: None, deleted_by: None, ..trash.read_label(id)? };
         if path.exists() {
-            let text = format!("{} exists already", path.display());
+            let text = format!("{} already exists", path.display());
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
         }
         self.write_label(id, &label)?;
@@ -71,7 +71,7 @@ impl ClaimDirectories {
         absent_is_fine(fs::remove_file(trash.label(id)?))
     }
 
-    /// Removes a folder from the trash; the next [`sweep`](Self::sweep) deletes its data.
+    /// Removes a directory from the trash; the next [`sweep`](Self::sweep) deletes its data.
     pub fn erase(&self, id: &str) -> io::Result<()> {
         self.remove_from(&self.trash(), id)
     }
@@ -113,7 +113,7 @@ mod tests {
         folders.delete("u1", by.as_ref(), Timestamp(5)).unwrap();
         folders.sweep().unwrap();
         assert_eq!(folders.list().unwrap(), []);
-        let trashed = TrashedFolder {
+        let trashed = TrashedDir {
             deleted_at: Timestamp(5),
             expires_at: Timestamp(1005),
             folder: folder("data", "u1"),
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(folders.undelete("u1").unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 
-    /// A crash during a move in either direction leaves both labels, and the folder on one side.
+    /// A crash during a move in either direction leaves both labels, and the directory on one side.
     #[test]
     fn after_a_crash_a_folder_is_in_exactly_one_place() {
         for is_in_trash in [false, true] {

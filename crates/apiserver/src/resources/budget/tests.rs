@@ -58,7 +58,7 @@ fn spent(state: &State, pod: &str) -> Result<Option<Op>, Failure> {
     spend(state.view(), pod, Timestamp(1_700_000_000_000))
 }
 
-/// The result of an eviction: the status that is written, or the refusal.
+/// The result of an eviction: the status that is written, or the rejection.
 fn check(state: &State, pod: &str, expect: &Expect) {
     let text = match spent(state, pod) {
         Ok(None) => "free".to_owned(),
@@ -123,7 +123,7 @@ fn pod_with_two_pdbs_cannot_be_evicted() {
     );
 }
 
-/// A pod that is not ready may go while enough others are, or always, as the policy says.
+/// An unready pod can be evicted while enough others are ready, or always, depending on the policy.
 #[test]
 fn unready_pod_eviction_follows_unhealthy_pod_eviction_policy() {
     let of = |spec: Value, status: Value| state(&[("keep", spec, status)]);

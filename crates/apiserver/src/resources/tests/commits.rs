@@ -1,4 +1,4 @@
-//! Writes that become commits: the requests to the repository, and the answers.
+//! Writes that become commits: the requests to the repository, and the responses.
 
 use model::Problem;
 
@@ -78,7 +78,7 @@ async fn write_to_a_git_managed_object_commits_only_changed_fields() {
             200 Scale web
             200 Scale web
             201 ConfigMap m
-            403 Forbidden: secrets "s" is forbidden: its namespace belongs to Git, where it has to be sealed, and the cluster has no key for that: make one with `mainstay seal --keygen age.key` and name it on every server as source.decryption.ageKeyFile, or create the secret in a namespace that says mainstay.io/writes: direct
+            403 Forbidden: secrets "s" is forbidden: its namespace is managed in Git, where secrets must be sealed, but the cluster has no encryption key: generate one with `mainstay seal --keygen age.key` and set source.decryption.ageKeyFile on every server, or create the secret in a namespace marked mainstay.io/writes: direct
             200 : 
             200 Pod web-1-0
         "#]],
@@ -91,7 +91,7 @@ async fn write_to_a_git_managed_object_commits_only_changed_fields() {
     "#]].assert_eq(&differences(&backend));
 }
 
-/// What must not happen: a write that is repeated on top of another person's change.
+/// A write must not be retried on top of another user's change.
 #[tokio::test]
 async fn commit_failure_is_returned_to_the_client_and_not_retried() {
     let backend = Fake::committing(&shop());
@@ -122,11 +122,11 @@ async fn commit_failure_is_returned_to_the_client_and_not_retried() {
         all.push('\n');
     }
     expect![[r#"
-        409 Conflict: Operation cannot be fulfilled on deployments.apps "web": Ann (commit 1) changed spec.replicas meanwhile, and ada wants something else of it: read it again and decide
-        403 Forbidden: configmaps "m" is forbidden: it belongs in Git, and this cannot be committed: apps/web.yaml:14: it is made there from other files
-        403 Forbidden: deployments.apps "web" is forbidden: it comes from Git, and this cannot be committed: apps/web.yaml:14: it is made there from other files
-        403 Forbidden: deployments.apps "web" is forbidden: it comes from Git, and the commit was not taken: the branch is protected
-        503 ServiceUnavailable: Deployment shop/web comes from Git, and the commit could not be made: cannot reach it
+        409 Conflict: Operation cannot be fulfilled on deployments.apps "web": Ann (commit 1) modified spec.replicas concurrently, which conflicts with the change by ada; review the latest version and try again
+        403 Forbidden: configmaps "m" is forbidden: it must be stored in Git, but this change cannot be committed: apps/web.yaml:14: it is made there from other files
+        403 Forbidden: deployments.apps "web" is forbidden: it is managed in Git, but this change cannot be committed: apps/web.yaml:14: it is made there from other files
+        403 Forbidden: deployments.apps "web" is forbidden: it is managed in Git, but the commit was rejected: the branch is protected
+        503 ServiceUnavailable: Deployment shop/web is managed in Git, but the commit could not be created: cannot reach it
         404 NotFound: deployments.apps "web" not found
     "#]].assert_eq(&all);
     assert_eq!(differences(&backend).lines().count(), 6);
@@ -140,8 +140,7 @@ async fn patch(backend: &Arc<Fake>, path: &str, patch: Value) -> Value {
     serde_json::from_str(&body(response).await).unwrap()
 }
 
-/// What must not happen: a commit for fields that programs store in an object, or a program that
-/// does not find its fields again.
+/// Bookkeeping fields must not be committed, and clients must be able to read them back.
 #[tokio::test]
 async fn managed_fields_and_finalizers_are_stored_but_not_committed() {
     let backend = Fake::committing(&shop());
@@ -169,8 +168,8 @@ async fn managed_fields_and_finalizers_are_stored_but_not_committed() {
     assert_eq!(patched["metadata"]["ownerReferences"], kept["ownerReferences"]);
     assert_eq!(differences(&backend).lines().count(), 4);
 
-    // An object that is being deleted needs no commit, and removing its last finalizer has an
-    // answer.
+    // An object that is being deleted needs no commit, and removing its last finalizer returns a
+    // response.
     assert_eq!(reply(&backend, "DELETE", &at, Value::Null).await.0, 200);
     let last = json!({ "metadata": { "finalizers": null }, "data": { "key": "5" } });
     let patched = patch(&backend, &at, last).await;
@@ -182,8 +181,7 @@ async fn managed_fields_and_finalizers_are_stored_but_not_committed() {
     assert_eq!(differences(&backend).lines().count(), 5, "its deletion is the last");
 }
 
-/// What must not happen: a commit for an object that belongs to another object, or that a program
-/// uses as a lock or record.
+/// Objects that have an owner, or that a client uses as a lock or record, must not be committed.
 #[tokio::test]
 async fn owned_objects_locks_and_helm_records_are_not_committed() {
     let backend = Fake::committing(&shop());

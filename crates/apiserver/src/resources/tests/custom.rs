@@ -246,8 +246,7 @@ async fn a_quota_counts_custom_objects() {
     .await;
 }
 
-/// Validation rules refuse creations, updates, and updates of the status, with Kubernetes'
-/// messages.
+/// Validation rules reject creates, updates and status updates, with Kubernetes' messages.
 #[tokio::test]
 async fn crd_validation_rules_apply_to_create_update_and_status() {
     let backend = demo();

@@ -1,5 +1,6 @@
-//! Mistakes in custom objects and their definitions, compared with the answers of kube-apiserver
-//! 1.34. Errors of `allOf`, `anyOf` and `oneOf` name their field, where Kubernetes says `<nil>`.
+//! Errors in custom objects and their definitions, compared with the responses of kube-apiserver
+//! 1.34. Errors from `allOf`, `anyOf` and `oneOf` name their field, where Kubernetes reports
+//! `<nil>`.
 
 use super::*;
 
@@ -37,7 +38,7 @@ fn object(spec: Value) -> Value {
     json!({ "apiVersion": "a.example/v1", "kind": "A", "metadata": { "name": "a" }, "spec": spec })
 }
 
-/// A server and its answers so far, without the part of the messages that names the object.
+/// A server and its responses so far, without the part of each message that names the object.
 struct Session {
     backend: Arc<Fake>,
     answers: String,

@@ -36,8 +36,8 @@ fn definition(group: &str, kind: &str, schema: Value) -> Value {
     })
 }
 
-/// The server of a cluster with an object `x` of every kind, custom kinds included. It answers all
-/// requests of a test, because it makes the documents at the first of them.
+/// The server of a cluster with an object `x` of every kind, including custom kinds. It is reused
+/// for all requests of a test, because it builds the documents on the first one.
 fn everything() -> Front {
     let mut cluster = Cluster::empty();
     let spec = json!({ "type": "object", "properties": { "replicas": { "type": "integer" } } });
@@ -84,8 +84,8 @@ fn filled(path: &str) -> String {
     path.replace("{namespace}", "demo").replace("{name}", name).replace("{path}", "y")
 }
 
-/// Whether an answer means that the path, verb or form does not exist; errors about the object do
-/// not count.
+/// Whether a response means that the path, verb or form does not exist; errors about the object are
+/// ignored.
 fn is_broken_promise(code: StatusCode, text: &str) -> bool {
     let nowhere =
         text.contains("could not find the requested resource") || text.contains("404 page");

@@ -65,7 +65,7 @@ async fn delete_honors_the_propagation_policy() {
             422 Invalid: DeleteOptions.meta.k8s.io "" is invalid: propagationPolicy: Invalid value: "Orphan": orphanDependents and deletionPropagation cannot be both set
             422 Invalid: DeleteOptions.meta.k8s.io "" is invalid: propagationPolicy: Unsupported value: "Odd": supported values: "Foreground", "Background", "Orphan", "nil"
             409 Conflict: Operation cannot be fulfilled on ConfigMap "a": the UID in the precondition (u) does not match the UID in record (d8d499b6-7df2-4a77-9638-1e3bf5976af7). The object might have been deleted and then recreated
-            400 BadRequest: no kind "Pod" is registered for the options of a deletion
+            400 BadRequest: no kind "Pod" is registered for delete options
         "#]],
     )
     .await;
@@ -130,7 +130,7 @@ async fn eviction_checks_the_name_and_deletes_the_pod() {
     assert_eq!(reply(&backend, "GET", &format!("{PODS}/p"), Value::Null).await.0, 404);
 }
 
-/// Policies judge changes, and deletions of one object and of many, in dry runs too.
+/// Policies apply to updates and to single and collection deletes, including dry runs.
 #[tokio::test]
 async fn admission_policies_apply_to_updates_deletes_and_dry_runs() {
     let backend = demo();
@@ -184,7 +184,7 @@ async fn admission_policies_apply_to_updates_deletes_and_dry_runs() {
     .await;
 }
 
-/// Must not happen: the machine of a node that was deleted acts as the node all the same.
+/// The host of a deleted node must not be able to keep acting as that node.
 #[tokio::test]
 async fn deleting_a_node_revokes_its_access_with_a_warning() {
     let backend = demo();
@@ -197,7 +197,7 @@ async fn deleting_a_node_revokes_its_access_with_a_warning() {
     let gone = answer(&backend, "DELETE", "/api/v1/nodes/n1", &Value::Null).await;
     assert_eq!(gone.status(), StatusCode::OK);
     let warning = gone.headers()[header::WARNING].to_str().unwrap();
-    assert!(warning.contains("n1 is shut out until it joins again"), "{warning}");
+    assert!(warning.contains("access for n1 is revoked until it rejoins"), "{warning}");
     assert!(is_out());
     let (code, _) = reply(&backend, "GET", "/api/v1/nodes/n1", Value::Null).await;
     assert_eq!(code, StatusCode::NOT_FOUND);

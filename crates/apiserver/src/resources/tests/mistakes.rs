@@ -1,5 +1,5 @@
-//! Mistaken requests whose answers were compared with those of kube-apiserver 1.34. Where that
-//! answers 500 for a body that cannot be read, the answer here is 400.
+//! Invalid requests whose responses were compared with kube-apiserver 1.34. Where it returns 500
+//! for an unreadable body, mainstay returns 400.
 
 use super::*;
 

@@ -36,7 +36,7 @@ fn cut(value: &mut Value, fields: &[&str]) {
     map.retain(|field, _| !fields.contains(&field.as_str()));
 }
 
-/// Sends one step of a case; returns the difference between the answer and the expected one.
+/// Sends one step of a case; returns the difference between the actual and expected response.
 async fn step(backend: &Arc<Fake>, step: &Value, books: bool) -> Result<(), String> {
     let text = |field: &str| step[field].as_str().unwrap_or_default();
     let sent = match &step["patch"] {
@@ -51,7 +51,7 @@ async fn step(backend: &Arc<Fake>, step: &Value, books: bool) -> Result<(), Stri
         .get_all(header::WARNING)
         .iter()
         .map(|value| value.to_str().unwrap().to_owned())
-        .filter(|warning| !warning.contains("not acted on yet"))
+        .filter(|warning| !warning.contains("not implemented yet"))
         .collect();
     let answer: Value = serde_json::from_str(&body(response).await).unwrap();
     let (mut ours, mut theirs) = (bare(answer), bare(step["result"].clone()));
@@ -124,7 +124,7 @@ async fn patch_responses_match_those_recorded_from_kubernetes() {
     assert!(played > 90, "{played} cases were played");
 }
 
-/// Sends an apply; returns the code and the body of the answer.
+/// Sends an apply; returns the response code and body.
 async fn applied(backend: &Arc<Fake>, query: &str, sent: Value) -> (u16, Value) {
     let target = format!("{}?{query}", one("a"));
     let response = ask(backend, "PATCH", &target, APPLY, "*/*", sent.to_string()).await;
@@ -197,7 +197,7 @@ async fn apply_requires_a_field_manager_and_other_patches_reject_force() {
     assert_eq!(reply(&backend, "GET", &one("a"), Value::Null).await.0, StatusCode::NOT_FOUND);
 }
 
-/// A plain write records its program as the manager of each field; fields from Git have no manager.
+/// A plain write records its client as the manager of each field; fields from Git have no manager.
 #[tokio::test]
 async fn every_write_updates_managed_fields() {
     let backend = demo();
@@ -304,7 +304,7 @@ async fn duplicate_fields_follow_the_field_validation_mode() {
     assert_eq!(created["data"]["a"], "2");
 }
 
-/// A patch whose result is not an object is refused, and causes no panic.
+/// A patch whose result is not an object is rejected without a panic.
 #[tokio::test]
 async fn patch_producing_a_non_object_is_rejected() {
     let backend = demo();
@@ -320,7 +320,7 @@ async fn patch_producing_a_non_object_is_rejected() {
     assert_eq!(reply(&backend, "PUT", &one("a"), put).await.0, StatusCode::BAD_REQUEST);
 }
 
-/// Programs in Go send every field of an object along with its status, empty ones as null.
+/// Go clients send every field of an object along with its status, empty ones as null.
 #[tokio::test]
 async fn status_patch_ignores_an_invalid_spec() {
     let backend = demo();

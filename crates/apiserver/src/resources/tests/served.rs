@@ -287,7 +287,7 @@ async fn component_statuses_are_computed_and_read_only() {
     .await;
 }
 
-/// Clients of Endpoints get a deprecation warning with every answer.
+/// Every Endpoints response carries a deprecation warning.
 #[tokio::test]
 async fn endpoints_responses_carry_a_deprecation_warning() {
     let backend = demo();
@@ -351,7 +351,7 @@ async fn system_api_services_and_priority_classes_are_protected() {
             ("GET", &format!("{classes}/system-node-critical"), Value::Null),
         ],
         expect![[r#"
-            403 Forbidden: apiservices.apiregistration.k8s.io "v1.acme.example" is forbidden: the cluster registers its own groups and those of CustomResourceDefinitions; only an APIService of another group, with spec.service, can be written
+            403 Forbidden: apiservices.apiregistration.k8s.io "v1.acme.example" is forbidden: built-in and CustomResourceDefinition groups are registered automatically; only an APIService for another group, with spec.service set, can be written
             201 PriorityClass system-node-critical
             403 Forbidden: priorityclasses.scheduling.k8s.io "system-node-critical" is forbidden: this is a system priority class and cannot be deleted
             200 PriorityClass system-node-critical
@@ -494,7 +494,7 @@ async fn storage_version_migration_is_stored_with_a_no_controller_warning() {
     });
     let made = answer(&backend, "POST", migrations, &migration).await;
     let warning = made.headers()[header::WARNING].to_str().unwrap().to_owned();
-    assert!(warning.contains("its controller is not there yet"), "{warning}");
+    assert!(warning.contains("has no controller"), "{warning}");
     let made: Value = serde_json::from_str(&body(made).await).unwrap();
     assert_eq!(made["status"], json!({}), "so a JSON patch can add to it");
     let mut other = made.clone();

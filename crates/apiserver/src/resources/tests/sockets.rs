@@ -1,4 +1,4 @@
-//! The log of a pod over a WebSocket, byte by byte, as browsers and old programs read it.
+//! Pod logs over a WebSocket, byte by byte, as browsers and old clients read them.
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -7,7 +7,7 @@ use tokio::{
 
 use super::*;
 
-/// The whole answer of a server to a request for the log of a pod, until the connection closes.
+/// The complete response to a pod log request, until the connection closes.
 async fn log(protocols: &str) -> Vec<u8> {
     let backend = Fake::new(&Cluster::web());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -26,7 +26,7 @@ async fn log(protocols: &str) -> Vec<u8> {
     let mut answer = Vec::new();
     let end = [0x88, 0];
     while !answer.ends_with(&end) && stream.read_buf(&mut answer).await.unwrap() > 0 {}
-    // The client answers the close frame, with a mask of zeros.
+    // The client replies to the close frame, with a zero mask.
     stream.write_all(&[0x88, 0x80, 0, 0, 0, 0]).await.unwrap();
     stream.read_to_end(&mut answer).await.unwrap();
     answer
@@ -40,7 +40,7 @@ async fn a_log_is_read_over_a_websocket() {
             answer.split_at(answer.windows(4).position(|w| w == b"\r\n\r\n").unwrap());
         let head = String::from_utf8_lossy(head).into_owned();
         assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
-        // The answer to the key in the example of RFC 6455, section 1.3.
+        // The accept value for the example key in RFC 6455, section 1.3.
         assert!(head.contains("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="), "{head}");
         assert!(head.contains(&format!("sec-websocket-protocol: {protocol}")), "{head}");
         assert_eq!(&body[4..], [frame, &[0x88, 0]].concat());

@@ -1,4 +1,4 @@
-//! Writes to claims and volumes: no binding reaches Git.
+//! Writes to PVCs and volumes: bindings never reach Git.
 
 use k8s_openapi::api::core::v1::PersistentVolume;
 

@@ -14,7 +14,7 @@ use super::*;
 /// The number of changes after which the reading watcher is checked for completeness.
 const BATCH: usize = 256;
 
-/// The most bytes that a socket holds for a peer that does not read.
+/// The maximum bytes that a socket buffers for a peer that does not read.
 const BUFFER_BYTES: u32 = 64 << 10;
 
 /// The length of the text in each change.
@@ -40,8 +40,7 @@ async fn serve(backend: &Arc<Fake>) -> std::net::SocketAddr {
     address
 }
 
-/// Starts a watch and reads the head of the answer. HTTP/1.0, so that the lines arrive without
-/// chunks.
+/// Starts a watch and reads the response headers. Uses HTTP/1.0, so that the lines are not chunked.
 async fn watch(address: std::net::SocketAddr) -> BufReader<TcpStream> {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(BUFFER_BYTES).unwrap();

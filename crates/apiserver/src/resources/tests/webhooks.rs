@@ -1,5 +1,5 @@
-//! Writes with admission webhooks. The path in a webhook's address decides how the webhook answers
-//! (`Fake`'s `WebhookCaller`).
+//! Writes with admission webhooks. The path in a webhook's URL determines how it responds (`Fake`'s
+//! `WebhookCaller`).
 
 use super::*;
 
@@ -72,8 +72,8 @@ async fn unreachable_webhook_follows_failure_policy() {
     assert_eq!(line(&backend, "POST", MAPS, map("a", "b")).await, "201 ConfigMap a");
 }
 
-/// Each webhook gets the changes of the webhooks before it; a webhook with `IfNeeded` is asked
-/// again at the end.
+/// Each webhook sees the changes of the previous ones; a webhook with `IfNeeded` is reinvoked at
+/// the end.
 #[tokio::test]
 async fn mutating_webhooks_run_in_order_and_are_reinvoked_if_needed() {
     let again = json!({ "reinvocationPolicy": "IfNeeded" });

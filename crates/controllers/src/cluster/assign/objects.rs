@@ -12,7 +12,7 @@ use k8s_openapi::api::{
     node::v1::RuntimeClass,
 };
 use kinds::{
-    INGRESS_CONDITION, acme_answers, ingress_secrets,
+    INGRESS_CONDITION, acme_responses, ingress_secrets,
     networking::isolation::{Direction, isolates},
 };
 use model::{GroupKind, Key, NodeName, Object, fnv1a};
@@ -59,12 +59,12 @@ pub(super) fn own_objects(view: &View, node: &NodeName) -> BTreeMap<Key, Object>
     let mut add = |object: &Object| {
         wanted.insert(object.key().clone(), object.clone());
     };
-    let is_edge = view.get::<Node>("", node.as_str()).is_some_and(answers_for_ingresses);
+    let is_edge = view.get::<Node>("", node.as_str()).is_some_and(serves_ingresses);
     if is_edge {
         for_ingresses(view).into_iter().for_each(&mut add);
         surroundings(view).iter().for_each(&mut add);
     }
-    // Agents do not run the pods that only show parts of mainstay.
+    // Agents do not run the mirror pods that represent mainstay's components.
     for object in view.pods_on(node).filter(|object| !state::is_part_pod(object)) {
         add(object);
         let spec = object.view::<Pod>().and_then(|pod| pod.spec.as_ref());
@@ -86,8 +86,8 @@ pub(super) fn own_objects(view: &View, node: &NodeName) -> BTreeMap<Key, Object>
     wanted
 }
 
-/// The NetworkPolicies that isolate a pod of the node, with addresses in place of selectors. Their
-/// revision follows from their content, since other pods change the content.
+/// The NetworkPolicies that isolate a pod of the node, with selectors resolved to addresses. Their
+/// revision is derived from their content, since other pods change the content.
 fn policies_of(view: &View, node: &NodeName) -> Vec<Object> {
     let pods: Vec<&Pod> = view.pods_on(node).filter_map(|object| object.view()).collect();
     let is_local = |policy: &NetworkPolicy| {
@@ -127,25 +127,25 @@ fn of_the_cluster<'a>(view: &'a View, spec: &PodSpec) -> Vec<&'a Object> {
     wanted
 }
 
-/// The PersistentVolume of a claim.
+/// The PersistentVolume of a PVC.
 fn volume_of<'a>(view: &'a View, claim: &Object) -> Option<&'a Object> {
     let spec = claim.view::<PersistentVolumeClaim>()?.spec.as_ref()?;
     view.object(&Key::of::<PersistentVolume>("", spec.volume_name.as_deref()?))
 }
 
 /// Whether a node serves Ingresses, according to its conditions. This stays true while the node is
-/// silent or another program uses its port.
-fn answers_for_ingresses(node: &Node) -> bool {
+/// unreachable or another process uses its port.
+fn serves_ingresses(node: &Node) -> bool {
     let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.into_iter().any(|condition| condition.type_ == INGRESS_CONDITION)
 }
 
-/// The Ingresses, their classes, the Secrets that mainstay's own Ingresses name, and the answers
-/// for an ACME server.
+/// The Ingresses, their classes, the Secrets referenced by the Ingresses that mainstay serves, and
+/// the ACME challenge responses.
 fn for_ingresses(view: &View) -> Vec<&Object> {
     let classes: Vec<(&Object, &IngressClass)> = view.list::<IngressClass>(None).collect();
     let mut wanted: Vec<&Object> = classes.iter().map(|(object, _)| *object).collect();
-    wanted.extend(view.object(&acme_answers()));
+    wanted.extend(view.object(&acme_responses()));
     let namespaces = view.of_kind(&GroupKind::of::<Namespace>(), None);
     wanted.extend(namespaces.filter(|one| one.annotation(kinds::RESERVED_HOSTS).is_some()));
     wanted

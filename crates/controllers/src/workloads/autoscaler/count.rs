@@ -34,7 +34,7 @@ pub(super) struct Sample {
     pub(super) value: Option<i64>,
     /// The pod's request, for a target value in per cent.
     pub(super) request: i64,
-    /// Whether the pod has just started, so that its value does not count yet.
+    /// Whether the pod has just started, so that its value is ignored for now.
     pub(super) starts: bool,
 }
 

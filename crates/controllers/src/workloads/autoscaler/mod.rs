@@ -1,10 +1,10 @@
-//! HorizontalPodAutoscalers: they set a workload's number of pods by measured metrics.
+//! HorizontalPodAutoscalers: they set a workload's replica count from measured metrics.
 //!
-//! In: a View, [`Figures`] and the [`Memories`] of all autoscalers. Out: commands that scale
-//! workloads and write the reason into the autoscalers' status. `server::leader_tasks::autoscale`
-//! collects the figures every [`PERIOD_SECONDS`]: they are not in State, so no change of State can
-//! start a calculation. While an autoscaler sets the number of a workload, the workload's file does
-//! not ([0041](../../../docs/adr/0041-autoscaled-workloads.md)).
+//! Input: a View, [`Figures`] and the [`Memories`] of all autoscalers. Output: commands that scale
+//! workloads and write the reason to the autoscalers' status. `server::leader_tasks::autoscale`
+//! collects the metrics every [`PERIOD_SECONDS`]: they are not in State, so no State change can
+//! trigger a calculation. While an autoscaler sets a workload's replica count, the workload's
+//! manifest does not ([0041](../../../docs/adr/0041-autoscaled-workloads.md)).
 
 mod adapter;
 mod count;
@@ -42,9 +42,9 @@ use self::{
 /// Seconds between two calculations, as in Kubernetes.
 pub const PERIOD_SECONDS: u64 = 15;
 const NAME: &str = "horizontal-pod-autoscaler";
-/// Seconds after a pod's start in which its CPU time does not count while the pod is not ready.
+/// Seconds after a pod's start during which its CPU usage is ignored while the pod is not ready.
 const CPU_INITIALIZATION_SECONDS: i64 = 300;
-/// A pod that was never ready later than this after its start counts as a pod that starts.
+/// A pod that was never ready later than this after its start is treated as still starting.
 const READINESS_DELAY_SECONDS: i64 = 30;
 /// The fraction by which a metric may miss its target value, unless the autoscaler sets another
 /// one.
@@ -55,11 +55,11 @@ const TOLERANCE: f64 = 0.1;
 pub struct Figures {
     /// The resource use of nodes and their containers.
     pub nodes: BTreeMap<NodeName, NodeUsage>,
-    /// The answer to each of [`queries`], or the reason why there is none.
+    /// The result of each of [`queries`], or the reason why there is none.
     pub answers: BTreeMap<String, Result<Vec<Series>, String>>,
 }
 
-/// One value of an answer of Prometheus or of an adapter.
+/// One value in a response from Prometheus or an adapter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Series {
     /// The pod that the value describes; empty when there is none.
@@ -147,14 +147,14 @@ struct Workload<'a> {
 
 impl<'a> Workload<'a> {
     fn of(view: &'a View, scaler: &Object) -> Result<Self, String> {
-        let key = target(scaler).ok_or("it names no workload")?;
+        let key = target(scaler).ok_or("no scale target is specified")?;
         let object = view.object(&key).ok_or_else(|| format!("{key} not found"))?;
         let value = object.value();
         let spec = &value["spec"];
         let selector = model::read::<LabelSelector>(&spec["selector"]).ok();
         let selector = selector.and_then(|selector| Selector::from_label_selector(&selector).ok());
         let selector = selector.filter(|_| spec["template"].is_object());
-        let selector = selector.ok_or_else(|| format!("{key} has no number of pods"))?;
+        let selector = selector.ok_or_else(|| format!("{key} cannot be scaled"))?;
         let pods = view.list::<Pod>(Some(&key.namespace));
         let own = pods.filter(|(pod, _)| selector.matches(pod.meta().labels.as_ref()));
         let replicas = spec["replicas"].as_i64().and_then(|n| i32::try_from(n).ok()).unwrap_or(1);
@@ -304,8 +304,8 @@ impl Evaluation<'_> {
         let best = found.iter().filter_map(|(_, found)| found.as_ref().ok());
         let best = best.max_by_key(|found| found.replicas);
         let silent = found.iter().find_map(|(_, found)| found.as_ref().err());
-        // A metric without a value might require more pods than the others, so the number may not
-        // fall.
+        // A metric without a value might require more pods than the others, so the replica count
+        // must not decrease.
         let usable = best.filter(|best| silent.is_none() || best.replicas >= current);
         let Some(best) = usable else {
             let (reason, why) = silent.cloned().unwrap_or(("InvalidMetricSourceType", NONE.into()));
@@ -357,7 +357,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// The conditions, each with the time since which it has its status.
+    /// The conditions, each with its last transition time.
     fn dated(
         &self,
         conditions: Conditions,
@@ -436,7 +436,7 @@ impl Evaluation<'_> {
         let aim = match (share, &target.average_value) {
             (Some(percent), _) => Aim::Percent(percent),
             (None, Some(value)) => Aim::Each(Quantity::of(value).as_milli()),
-            (None, None) => return Err("it aims at nothing".to_owned()),
+            (None, None) => return Err("no target value is specified".to_owned()),
         };
         let mut samples = Vec::new();
         for (object, pod) in self.counted(workload) {
@@ -505,7 +505,7 @@ impl Evaluation<'_> {
             .then_some(Measurement { milli, from: usage.at.0.saturating_sub(window) })
     }
 
-    /// Whether the pod has just started, so that its CPU time does not count yet.
+    /// Whether the pod has just started, so that its CPU usage is ignored for now.
     fn starts(&self, pod: &Pod, measured: Measurement) -> bool {
         let begun = pod.status.as_ref().and_then(|status| status.start_time.as_ref());
         let ready = pods::condition(pod, "Ready");
@@ -523,11 +523,11 @@ impl Evaluation<'_> {
         match self.figures.answers.get(&query) {
             Some(Ok(found)) if found.is_empty() => {
                 let source = if is_for_adapter(&query) { "the adapter" } else { "Prometheus" };
-                Err(format!("{source} has nothing of {query}"))
+                Err(format!("{source} returned no data for {query}"))
             }
             Some(Ok(found)) => Ok(found),
             Some(Err(why)) => Err(why.clone()),
-            None => Err("it was not asked for yet".to_owned()),
+            None => Err("the metric has not been queried yet".to_owned()),
         }
     }
 
@@ -571,14 +571,14 @@ impl Evaluation<'_> {
                 let each = value / i64::from(current.max(1));
                 (replicas, json!({ "averageValue": Quantity::milli(each).to_string() }))
             }
-            (None, None) => return Err("it aims at nothing".to_owned()),
+            (None, None) => return Err("no target value is specified".to_owned()),
         };
         Ok(Proposal { replicas, current, words: String::new() })
     }
 }
 
 const GOT_SCALE: &str = "the HPA controller was able to get the target's current scale";
-const NONE: &str = "it names no metric";
+const NONE: &str = "no metric is specified";
 
 /// The measured use of a pod, in thousandths.
 #[derive(Clone, Copy)]

@@ -19,7 +19,7 @@ pub(super) struct Memory {
     changed: Vec<(Timestamp, i32)>,
 }
 
-/// The least and the highest number of pods, and the rules for changes.
+/// The minimum and maximum replica count, and the scaling rules.
 pub(super) struct Bounds<'a> {
     pub(super) least: i32,
     pub(super) most: i32,
@@ -133,7 +133,7 @@ impl Memory {
         (wanted, None)
     }
 
-    /// The farthest number that the policies allow now.
+    /// The replica count farthest from the current one that the policies allow now.
     fn allowed(
         &self,
         current: i32,
@@ -206,7 +206,7 @@ mod tests {
     fn default_behavior_scales_up_fast_and_stabilizes_scale_down() {
         let none = Value::Null;
         assert_eq!(run(1, 15, &none, &none, &[30, 30, 30, 99]), [5, 10, 20, 40]);
-        // The highest recommendation of the last five minutes counts.
+        // The highest recommendation of the last five minutes wins.
         let mut lower = vec![3; 19];
         lower.extend([4, 2, 2]);
         let found = run(10, 15, &none, &none, &lower);

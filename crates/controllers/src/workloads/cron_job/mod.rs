@@ -1,13 +1,13 @@
-//! CronJobs: each start of their schedule creates a Job.
+//! CronJobs: each scheduled start creates a Job.
 //!
-//! In: a CronJob, its Jobs and the time. Out: the Job that is due; the Jobs to delete, because a
-//! new Job replaces them or because enough old ones are kept; the status; and the next start as the
-//! time to plan again. [`due`] calculates due and missed starts.
+//! Input: a CronJob, its Jobs and the time. Output: the Job that is due; the Jobs to delete,
+//! because a new Job replaces them or because they exceed the history limit; the status; and the
+//! next start as the requeue time. [`due`] calculates due and missed starts.
 //!
-//! A Job is named after its start, so no start has two Jobs. One entry of the log creates the Job
-//! and notes its start; the next step finds the Job and lists it as active. A warning is recorded
-//! once: where the status does not show it, this controller looks for its event. Never here: a
-//! timer, or the pods of a Job.
+//! A Job is named after its start, so no start has two Jobs. One Raft log entry creates the Job and
+//! records its start; the next step finds the Job and lists it as active. A warning is recorded
+//! once: where the status does not show it, this controller looks for its event. This module has no
+//! timers and does not manage the pods of a Job.
 //!
 //! Source: kubernetes.io/docs/concepts/workloads/controllers/cron-jobs.
 
@@ -30,7 +30,7 @@ use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, Ending, NewEvent, View};
 
 use self::due::{Due, Starts};
-use super::{owners, pod_creation, replica_set::REFUSED_SECONDS};
+use super::{owners, pod_creation, replica_set::REJECTED_RETRY_SECONDS};
 
 mod due;
 
@@ -187,8 +187,8 @@ impl Sync<'_> {
         self.once(true, "MissSchedule", text, Some(at));
     }
 
-    /// Starts a Job, unless the start has a Job already or another Job blocks it; returns when to
-    /// try again after a refusal.
+    /// Starts a Job, unless the start already has a Job or another Job blocks it; returns when to
+    /// retry after a rejection.
     fn start_due(&mut self, due: Due, zone: &Zone) -> Option<Timestamp> {
         let at = due.at;
         if due.many {
@@ -225,11 +225,11 @@ impl Sync<'_> {
                 self.status.last_schedule_time = Some(at.to_time());
                 None
             }
-            Err(()) => Some(self.now.plus_seconds(REFUSED_SECONDS)),
+            Err(()) => Some(self.now.plus_seconds(REJECTED_RETRY_SECONDS)),
         }
     }
 
-    /// Creates the Job of one start. When the Job is refused, records an event and returns an
+    /// Creates the Job for one start. When the Job is rejected, records an event and returns an
     /// error.
     fn make(&mut self, name: &str, at: Timestamp, zone: &Zone) -> Result<(), ()> {
         let mut ledger = Ledger::new(self.view);
@@ -242,7 +242,7 @@ impl Sync<'_> {
                 Ok(())
             }
             Err(refused) => {
-                let since = self.now.plus_seconds(-REFUSED_SECONDS);
+                let since = self.now.plus_seconds(-REJECTED_RETRY_SECONDS);
                 let text = format!("Error creating job: {refused}");
                 self.once(true, "FailedCreate", text, Some(since));
                 Err(())
@@ -327,7 +327,7 @@ impl Sync<'_> {
             message,
             source: NAME.to_owned(),
         };
-        let last = self.view.last_said(&event);
+        let last = self.view.last_recorded(&event);
         if last.is_none_or(|at| since.is_some_and(|since| at < since)) {
             self.batch.record_event(event);
         }

@@ -30,9 +30,9 @@ use self::{
     step::{Limits, Work},
 };
 use super::{
-    conditions::{recast, set_refusal_condition, set_waiting_condition},
+    conditions::{recast, set_rejection_condition, set_waiting_condition},
     owners, pod_creation,
-    replica_set::{REFUSED_SECONDS, ruled_by},
+    replica_set::{REJECTED_RETRY_SECONDS, ruled_by},
     revisions,
     revisions::{Owner, Revisions},
 };
@@ -153,7 +153,7 @@ fn take_step(
     let refused = carry_out(view, object, set, revisions.hash(), &work, batch);
     count(status, object, &places);
     let mut conditions = recast(status.conditions.take());
-    if set_refusal_condition(&mut conditions, refused.as_ref(), now)
+    if set_rejection_condition(&mut conditions, refused.as_ref(), now)
         && let Some(refused) = &refused
     {
         batch.warning(object, NAME, "FailedCreate", format!("Error creating: {refused}"));
@@ -167,11 +167,11 @@ fn take_step(
     status.conditions = recast(conditions);
     let live = places.iter().flat_map(|place| &place.pods).map(|pod| revision_of(pod.object));
     revisions.clean_up(set.spec.revision_history_limit, &live.collect(), batch);
-    let retry = refused.map(|_| now.plus_seconds(REFUSED_SECONDS));
+    let retry = refused.map(|_| now.plus_seconds(REJECTED_RETRY_SECONDS));
     wake_at.into_iter().chain(retry).min()
 }
 
-/// Deletes and creates pods; returns the reason if a pod was refused.
+/// Deletes and creates pods; returns the reason if a pod was rejected.
 fn carry_out(
     view: &View,
     object: &Object,

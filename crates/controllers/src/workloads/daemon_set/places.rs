@@ -14,8 +14,8 @@ use state::View;
 use super::{FAILURES, GENERATION_LABEL, TEMPLATE_GENERATION};
 use crate::workloads::job::ended_at;
 
-/// Seconds until a failed pod is replaced, at first and at most (Kubernetes' figures): each failure
-/// in a row doubles the time.
+/// The initial and maximum seconds until a failed pod is replaced (Kubernetes' values): each
+/// consecutive failure doubles the delay.
 const BACKOFF_SECONDS: (i64, i64) = (1, 15 * 60);
 
 /// The taints that daemon pods always tolerate: a node that is not ready or cordoned needs these
@@ -28,8 +28,8 @@ const TOLERATED: [(&str, &str); 6] = [
     ("node.kubernetes.io/pid-pressure", "NoSchedule"),
     ("node.kubernetes.io/unschedulable", "NoSchedule"),
 ];
-/// The taint that pods on the host's network also tolerate: this network works before the pods'
-/// one.
+/// The additional taint that host-network pods tolerate: the host network works before the pod
+/// network does.
 const NETWORK: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
 
 /// One node with its pods.
@@ -146,7 +146,7 @@ fn target(pod: &Pod) -> Option<&str> {
     name.values.as_ref()?.first().map(String::as_str)
 }
 
-/// Binds a pod to a node by affinity, so that the scheduler checks whether the node has room.
+/// Binds a pod to a node by affinity, so that the scheduler checks whether the node has capacity.
 pub(crate) fn bind(spec: &mut PodSpec, node: &str) {
     let name = NodeSelectorRequirement {
         key: "metadata.name".to_owned(),

@@ -11,9 +11,9 @@ use crate::workloads::{availability::Availability, rollout::share};
 pub(super) enum Limits {
     /// A user deletes the old pods.
     OnDelete,
-    /// Most nodes without an available pod.
+    /// Maximum nodes without an available pod.
     Unavailable(usize),
-    /// Most nodes with a new pod beside the old one.
+    /// Maximum nodes with a new pod alongside the old one.
     Surge(usize),
 }
 
@@ -96,7 +96,7 @@ pub(super) fn next<'a>(places: &[Place<'a>], limits: Limits, now: Timestamp) -> 
     work
 }
 
-/// Reduces or adds the pods of one node to one pod, whatever its version.
+/// Converges one node to exactly one pod, regardless of its version.
 fn converge<'a>(place: &Place<'a>, limits: Limits, now: Timestamp, work: &mut Work<'a>) {
     if place.pods.is_empty() {
         if place.should_run {

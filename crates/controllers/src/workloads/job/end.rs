@@ -16,7 +16,7 @@ use super::indexes;
 
 /// Seconds until the first failed pod is replaced; each further failure doubles them.
 const BACKOFF_SECONDS: i64 = 10;
-/// Most seconds until a failed pod is replaced, as in Kubernetes.
+/// Maximum seconds until a failed pod is replaced, as in Kubernetes.
 const BACKOFF_SECONDS_MAX: i64 = 600;
 
 /// The end of a Job, and the reason for it.

@@ -1,13 +1,13 @@
 //! Jobs: pods run until enough of them have succeeded.
 //!
-//! In: a Job, its pods and the time. Out: pods to create and to delete, the Job's status, and the
-//! time to plan again (a back-off, a deadline, the end of a finished Job's lifetime). `sync` does
-//! one step, `end` decides whether the Job has ended, `make` creates the pods, `indexes` has the
-//! sets of completion indexes.
+//! Input: a Job, its pods and the time. Output: pods to create and delete, the Job's status, and
+//! the requeue time (a backoff, a deadline, or a finished Job's TTL). `sync` performs one step,
+//! `end` decides whether the Job has finished, `make` creates the pods, and `indexes` has the sets
+//! of completion indexes.
 //!
-//! Each pod is counted once: one entry of the log counts the pod and removes its finalizer. So no
-//! pod is counted twice, none is lost when a user deletes it, and `uncountedTerminatedPods` is
-//! always empty. Never here: a timer, or pods of other owners. Source:
+//! Each pod is counted once: one Raft log entry counts the pod and removes its finalizer. No pod is
+//! counted twice, none is lost when a user deletes it, and `uncountedTerminatedPods` is always
+//! empty. This module has no timers and does not touch pods of other owners. Source:
 //! kubernetes.io/docs/concepts/workloads/controllers/job.
 
 use std::collections::BTreeSet;

@@ -24,10 +24,10 @@ use super::{
 use crate::workloads::{
     owners,
     pod_creation::CreationResult,
-    replica_set::{REFUSED_SECONDS, rank},
+    replica_set::{REJECTED_RETRY_SECONDS, rank},
 };
 
-/// The condition of a Job whose pods are refused.
+/// The condition of a Job whose pods are rejected.
 const REFUSED: &str = "ReplicaFailure";
 
 /// Does one step of a Job that has not ended.
@@ -260,7 +260,7 @@ impl Sync<'_> {
         before.unwrap_or(0) + i32::from(self.counts(member))
     }
 
-    /// The end of the Job for another reason than enough successes: an earlier step, a policy, a
+    /// The end of the Job for a reason other than enough successes: an earlier step, a policy, a
     /// limit or the deadline.
     fn over(&mut self) -> Option<End> {
         let true_condition =
@@ -372,7 +372,7 @@ impl Sync<'_> {
         let replaced = if waits_for_the_end(self.spec) { leaving } else { 0 };
         let missing = usize::try_from(wanted - active - replaced).unwrap_or(0);
         let made = if missing > 0 { self.create(missing) } else { CreationResult::default() };
-        self.note_refusal(&made);
+        self.note_rejection(&made);
         (active + count(made.count), leaving)
     }
 
@@ -497,13 +497,13 @@ impl Sync<'_> {
         }
     }
 
-    /// Writes the reason why pods are refused, or removes it.
-    fn note_refusal(&mut self, made: &CreationResult) {
+    /// Writes the reason why pods are rejected, or removes it.
+    fn note_rejection(&mut self, made: &CreationResult) {
         let Some(refused) = &made.refused else { return self.remove_condition(REFUSED) };
-        self.wake(self.inputs.now.plus_seconds(REFUSED_SECONDS));
+        self.wake(self.inputs.now.plus_seconds(REJECTED_RETRY_SECONDS));
         let before = condition(&self.status, REFUSED).and_then(|c| c.message.as_deref());
-        // A message that differs only in the pod's name is not a change, since each refused pod has
-        // another name.
+        // A message that differs only in the pod's name is not a change, since each rejected pod
+        // has a different name.
         if !before.is_some_and(|before| before.ends_with(&refused.why)) {
             let message = refused.to_string();
             self.remove_condition(REFUSED);

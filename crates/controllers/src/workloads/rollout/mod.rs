@@ -1,7 +1,7 @@
-//! Calculates the next number of pods of each ReplicaSet in a rollout.
+//! Calculates the next size of each ReplicaSet in a rollout.
 //!
-//! In: the numbers of a Deployment and of its ReplicaSets. Out: new sizes. Called by
-//! `controllers::workloads::deployment`. Never here: objects, names or time. Source:
+//! Input: the replica counts of a Deployment and its ReplicaSets. Output: new sizes. Called by
+//! `controllers::workloads::deployment`. This module does not use objects, names or time. Source:
 //! kubernetes.io/docs/concepts/workloads/controllers/deployment.
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -12,9 +12,9 @@ mod tests;
 /// How far a rolling update may differ from the desired number of pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Most pods above the desired number.
+    /// Maximum pods above the desired count.
     pub max_surge: i32,
-    /// Most unavailable pods below the desired number.
+    /// Maximum unavailable pods below the desired count.
     pub max_unavailable: i32,
 }
 

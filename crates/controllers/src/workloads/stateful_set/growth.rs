@@ -1,30 +1,30 @@
-//! Grows the claims of a StatefulSet to the size in their template.
+//! Expands the PVCs of a StatefulSet to the size in their template.
 
 use admission::{Attempt, Ledger};
 use controller_core::batch::object;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use model::{Object, Quantity};
 use scheduler::{
-    claim_data::folder_id,
+    claim_data::directory_id,
     volumes::{ClaimClass, requested},
 };
 use state::View;
 
-/// The reason why a claim stays smaller than its template.
+/// The reason why a PVC stays smaller than its template.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Obstacle {
-    #[error("its size is set in {0}: change it there")]
+    #[error("its size is set in {0}; change it there")]
     InGit(String),
-    #[error("its volume was made by hand: enlarge the volume, then the claim")]
+    #[error("its volume was created manually; expand the volume, then the PVC")]
     NotAFolder,
-    #[error("its StorageClass does not allow larger volumes: set allowVolumeExpansion")]
+    #[error("its StorageClass does not allow volume expansion; set allowVolumeExpansion")]
     Class,
     #[error(transparent)]
     Policy(#[from] admission::Refusal),
 }
 
-/// Raises the size of `next`, the next version of a live claim, to that of its template. A claim
-/// that is not bound yet grows once it is; a larger claim stays as it is.
+/// Raises the size of `next`, the next version of a live PVC, to that of its template. An unbound
+/// PVC is expanded once it is bound; a larger PVC is left unchanged.
 pub(super) fn grow(
     view: &View,
     live: &Object,
@@ -59,7 +59,10 @@ fn check_expandable(
         return Err(Obstacle::InGit(origin.location()));
     }
     let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
-    if volume.and_then(|name| view.get::<PersistentVolume>("", name)).and_then(folder_id).is_none()
+    if volume
+        .and_then(|name| view.get::<PersistentVolume>("", name))
+        .and_then(directory_id)
+        .is_none()
     {
         return Err(Obstacle::NotAFolder);
     }

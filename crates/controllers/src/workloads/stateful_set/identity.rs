@@ -1,4 +1,4 @@
-//! The number, name and volumes of each pod of a StatefulSet.
+//! The ordinal, name and volumes of each pod of a StatefulSet.
 
 use controller_core::{
     revisions::REVISION_LABEL,
@@ -20,7 +20,7 @@ use crate::workloads::pod_creation::pod_of;
 const NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 const INDEX_LABEL: &str = "apps.kubernetes.io/pod-index";
 
-/// The pod with this number.
+/// The pod with this ordinal.
 pub(crate) fn pod(
     object: &Object,
     set: &StatefulSet,
@@ -53,8 +53,7 @@ pub(crate) fn pod(
     pod
 }
 
-/// The claim with this owner instead of its set or pod; `None` when the claim already has this
-/// owner.
+/// The PVC with this owner instead of its set or pod; `None` when the PVC already has this owner.
 pub(super) fn owned_by(
     claim: &Object,
     set: &Object,
@@ -73,7 +72,7 @@ pub(super) fn owned_by(
     Some(claim)
 }
 
-/// Whether a claim is being deleted, or will be, because it belongs to an earlier pod of this name.
+/// Whether a PVC is being deleted, or will be because it belongs to an earlier pod with this name.
 pub(super) fn is_going(claim: &Object, pod: &str) -> bool {
     let follows = |owner: &OwnerReference| owner.kind == "Pod" && owner.name == pod;
     claim.is_terminating() || claim.owners().iter().any(follows)

@@ -1,11 +1,11 @@
-//! StatefulSets: each pod has its own number, name and volumes.
+//! StatefulSets: each pod has its own ordinal, name and volumes.
 //!
-//! In: a StatefulSet, its pods, its versions and the claims of its volumes. Out: one step (`step`
-//! has the rules for the next step), and the status. `identity` creates pods and claims.
+//! Input: a StatefulSet, its pods, its revisions and its PVCs. Output: one step (`step` has the
+//! rules for the next step), and the status. `identity` creates pods and PVCs.
 //!
-//! Each number has at most one pod. The number is part of the pod's name, so a new pod can only be
-//! created when the object of the earlier one is gone. That object is removed when its node has
-//! reported that the pod has stopped, or when the node must have stopped it by itself
+//! Each ordinal has at most one pod. The ordinal is part of the pod's name, so a new pod can only
+//! be created after the previous Pod object is removed. That object is removed when its node has
+//! reported that the pod has stopped, or when the node must have stopped it automatically
 //! (`controllers::cluster::eviction`). Source:
 //! kubernetes.io/docs/concepts/workloads/controllers/statefulset.
 
@@ -37,10 +37,10 @@ use self::{
     step::{Member, PodAction, Rules, Update},
 };
 use super::{
-    conditions::{recast, set_refusal_condition, set_waiting_condition},
+    conditions::{recast, set_rejection_condition, set_waiting_condition},
     owners, pod_creation,
     pod_creation::BURST_MAX,
-    replica_set::{REFUSED_SECONDS, ruled_by},
+    replica_set::{REJECTED_RETRY_SECONDS, ruled_by},
     revisions,
     revisions::{Owner, Revisions},
 };
@@ -90,7 +90,7 @@ fn touched(change: &Change, view: &View) -> BTreeSet<Key> {
         return named.map(|(object, _)| object.key().clone()).collect();
     }
     if key.is::<StorageClass>() {
-        // The class may allow claims to grow now.
+        // The StorageClass may now allow volume expansion.
         return all(view);
     }
     if key.is::<Namespace>() && controller_core::is_new(change) {
@@ -174,7 +174,7 @@ impl<'a> Step<'a, '_> {
         }
         let now = inputs.now;
         let mut conditions = recast(status.conditions.take());
-        if set_refusal_condition(&mut conditions, refused.as_ref(), now)
+        if set_rejection_condition(&mut conditions, refused.as_ref(), now)
             && let Some(refused) = &refused
         {
             let text = format!("Error creating: {refused}");
@@ -190,12 +190,12 @@ impl<'a> Step<'a, '_> {
         let mut live: BTreeSet<&str> = members.values().map(|member| member.revision).collect();
         live.extend(status.current_revision.as_deref());
         self.revisions.clean_up(self.set.spec.revision_history_limit, &live, self.batch);
-        let retry = refused.map(|_| now.plus_seconds(REFUSED_SECONDS));
+        let retry = refused.map(|_| now.plus_seconds(REJECTED_RETRY_SECONDS));
         wake_at.into_iter().chain(retry).min()
     }
 
-    /// The pods of the set by number, and the time at which the next one becomes available by
-    /// itself.
+    /// The pods of the set by ordinal, and the time at which the next one becomes available without
+    /// further changes.
     fn members(&mut self, now: Timestamp) -> (BTreeMap<i32, Member<'a>>, Option<Timestamp>) {
         let (name, spec) = (&self.object.key().name, &self.set.spec);
         let is_ours = |pod: &Object| ordinal_of(name, &pod.key().name).is_some();
@@ -242,8 +242,8 @@ impl<'a> Step<'a, '_> {
         rules.ordinals().filter(survived).map(PodAction::Create).collect()
     }
 
-    /// Creates and deletes pods, and creates the claims of new pods; returns the reason if one was
-    /// refused.
+    /// Creates and deletes pods, and creates the PVCs of new pods; returns the reason if one was
+    /// rejected.
     fn carry_out(
         &mut self,
         deeds: Vec<PodAction>,
@@ -289,7 +289,7 @@ impl<'a> Step<'a, '_> {
         refused
     }
 
-    /// Creates the deleted claims of pods that wait for a node.
+    /// Recreates the deleted PVCs of unscheduled pods.
     fn replace_lost_claims(
         &mut self,
         rules: &Rules<'_>,
@@ -335,13 +335,14 @@ impl<'a> Step<'a, '_> {
         let name = pod.metadata.name.clone().unwrap_or_default();
         let key = Key::of::<Pod>(&self.object.key().namespace, &name);
         if self.view.object(&key).is_some() {
-            let why = "another pod has the name: delete it, or rename one of the two".to_owned();
+            let why = "another pod has the same name; delete that pod, or rename one of the two"
+                .to_owned();
             return Err(Refusal { resource: "pods".to_owned(), name, why });
         }
         let claims = claims_of(self.object, self.set, ordinal);
         let live = |claim: &PersistentVolumeClaim| self.live_claim(claim);
         if claims.iter().filter_map(live).any(|o| identity::is_going(o, &name)) {
-            // The old claim is being deleted: the pod is created later, with a new claim.
+            // The old PVC is being deleted: the pod is created later, with a new PVC.
             return Ok(());
         }
         super::storage_quota::check(self.view, self.object, &name, self.batch)?;
@@ -360,7 +361,7 @@ impl<'a> Step<'a, '_> {
         Ok(())
     }
 
-    /// Sets the size of each claim, and the owner with which it is deleted: the set, its pod, or
+    /// Sets the size of each PVC, and the owner with which it is deleted: the set, its pod, or
     /// none.
     fn keep_claims(&mut self, rules: &Rules<'_>, members: &BTreeMap<i32, Member<'_>>) {
         let retention = Retention::of(self.set).unless(self.exemption.is_some());
@@ -387,31 +388,31 @@ impl<'a> Step<'a, '_> {
         }
     }
 
-    /// Records that the claims of a pod that scaling removes stay, against the set's policy.
+    /// Records that the PVCs of a pod removed by scaling are retained despite the set's policy.
     fn report_retained_claims(&mut self, ordinal: i32) {
         let Some(exemption) = self.exemption else { return };
         for template in claims_of(self.object, self.set, ordinal) {
             let Some(claim) = self.live_claim(&template) else { continue };
             let text = format!(
-                "claim {} is retained despite whenScaled: Delete, because {exemption}; delete it \
-                 with kubectl if its data are not needed",
+                "PVC {} is retained despite whenScaled: Delete, because {exemption}; delete it with kubectl if \
+                 its data is not needed",
                 claim.key().name
             );
             self.batch.event(self.object, NAME, "ClaimRetained", text);
         }
     }
 
-    /// Records why a claim does not grow, unless the same event is still stored.
+    /// Records why a PVC is not expanded, unless the same event is still stored.
     fn report_small_claim(&mut self, claim: &Object, why: &growth::Obstacle) {
         let event = NewEvent {
             regarding: self.object.key().clone(),
             uid: self.object.uid().to_owned(),
             warning: true,
             reason: "VolumeResizeFailed".to_owned(),
-            message: format!("claim {} is smaller than its template; {why}", claim.key().name),
+            message: format!("PVC {} is smaller than its template: {why}", claim.key().name),
             source: NAME.to_owned(),
         };
-        if self.view.last_said(&event).is_none() {
+        if self.view.last_recorded(&event).is_none() {
             self.batch.record_event(event);
         }
     }

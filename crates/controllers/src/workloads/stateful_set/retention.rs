@@ -1,4 +1,4 @@
-//! The cases in which scaling down a StatefulSet keeps claims despite its retention policy.
+//! The cases in which scaling down a StatefulSet retains PVCs despite its retention policy.
 
 use std::fmt;
 
@@ -10,24 +10,24 @@ use state::View;
 
 use crate::workloads::autoscaler;
 
-/// The reason why scaling keeps claims despite `whenScaled: Delete`.
+/// The reason why scaling retains PVCs despite `whenScaled: Delete`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exemption {
-    /// No person has chosen the number of pods.
+    /// The replica count was not chosen by a user.
     Autoscaled,
-    /// The commit with the number of pods may still be dropped, or get another id, so that nobody
-    /// could revert it.
+    /// The commit with the replica count may still be dropped or get another id, so that it could
+    /// not be reverted.
     Unpushed,
 }
 
 impl Exemption {
-    /// The exemption of a set whose policy deletes claims when it is scaled down.
+    /// The exemption of a set whose policy deletes PVCs on scale-down.
     pub(super) fn of(view: &View, object: &Object, set: &StatefulSet) -> Option<Self> {
         if !Retention::of(set).deletes_when_scaled() {
             return None;
         }
         let key = object.key();
-        // Zero replicas deactivate an autoscaler, and only a person sets them.
+        // Zero replicas deactivate an autoscaler, and only a user sets that.
         if set.spec.replicas != Some(0) && autoscaler::of_workload(view, key).is_some() {
             return Some(Self::Autoscaled);
         }
@@ -39,7 +39,7 @@ impl fmt::Display for Exemption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Autoscaled => "an autoscaler never deletes data",
-            Self::Unpushed => "no data are deleted while commits are not pushed",
+            Self::Unpushed => "data is never deleted while there are unpushed commits",
         })
     }
 }

@@ -30,7 +30,7 @@ pub(super) enum Update {
 /// The settings of a StatefulSet that decide its next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rules<'a> {
-    /// The number of the first pod.
+    /// The ordinal of the first pod.
     pub(super) start: i32,
     pub(super) replicas: i32,
     /// Whether each pod waits until the pods before it are available.
@@ -40,7 +40,7 @@ pub(super) struct Rules<'a> {
     pub(super) newest: &'a str,
 }
 
-/// Creates or deletes the pod with this number.
+/// Creates or deletes the pod with this ordinal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PodAction {
     Create(i32),
@@ -71,7 +71,7 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// The numbers of the desired pods.
+    /// The ordinals of the desired pods.
     pub(super) fn ordinals(&self) -> Range<i32> {
         self.start..self.start.saturating_add(self.replicas)
     }
@@ -104,10 +104,10 @@ pub(super) fn availability(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_
     }
 }
 
-/// The next changes; none while a pod has to start or to end first.
+/// The next changes; none while a pod has to start or terminate first.
 ///
-/// An unavailable pod of an earlier revision is replaced at once, where Kubernetes waits for it for
-/// ever: its deletion makes nothing worse, and the new revision may repair it.
+/// An unavailable pod of an earlier revision is replaced immediately, whereas Kubernetes waits for
+/// it forever: deleting it makes nothing worse, and the new revision may fix it.
 pub(super) fn next(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Vec<PodAction> {
     let mut deeds = Vec::new();
     for ordinal in rules.ordinals() {
@@ -130,8 +130,7 @@ pub(super) fn next(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Ve
     let first_away = members.iter().find(|(_, member)| !member.is_available).map(|(n, _)| n);
     for (ordinal, member) in members.iter().rev().filter(|(n, _)| !rules.ordinals().contains(n)) {
         if rules.in_order && !member.is_available && first_away != Some(ordinal) {
-            // With several that do not work, scaling down could take the last good copy of
-            // something.
+            // With several unhealthy pods, scaling down could remove the last healthy replica.
             return deeds;
         }
         if !member.object.is_terminating() {
@@ -144,7 +143,7 @@ pub(super) fn next(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Ve
     if deeds.is_empty() { update(members, rules) } else { deeds }
 }
 
-/// The next pods that an update replaces, from the highest number down.
+/// The next pods that an update replaces, from the highest ordinal down.
 fn update(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Vec<PodAction> {
     let Update::Partition { most, .. } = rules.update else { return Vec::new() };
     let works = |ordinal: &i32| members.get(ordinal).is_some_and(|member| member.is_available);

@@ -33,7 +33,7 @@ pub(crate) fn map(name: &str, text: &str) -> String {
     )
 }
 
-/// A repository, a mirror of it, and a State that admits its commits.
+/// A repository, a mirror of it, and a State that accepts its commits.
 pub(crate) struct World {
     dir: tempfile::TempDir,
     mirror: Mirror,
@@ -85,8 +85,8 @@ impl World {
             .unwrap()
     }
 
-    /// Commits the files (`None` removes a file), reads the commit as a difference and whole,
-    /// and admits it when it has no problems.
+    /// Commits the files (`None` removes a file), reads the commit as a difference and whole, and
+    /// accepts it when it has no problems.
     pub(crate) fn commit(&mut self, files: &[(&str, Option<String>)]) -> Candidate {
         let repo = self.dir.path().join("repo");
         for (path, content) in files {
@@ -142,8 +142,8 @@ fn plum(name: &str, spec: &str) -> String {
     )
 }
 
-/// The rules of a definition apply to the objects of commits, including rules that compare with
-/// the old object; an invalid rule refuses the commit that adds it.
+/// The rules of a definition apply to the objects of commits, including rules that compare with the
+/// old object; an invalid rule rejects the commit that adds it.
 #[test]
 fn crd_validation_rules_apply_to_commits() {
     let mut world = World::new();
@@ -179,7 +179,7 @@ fn crd_validation_rules_apply_to_commits() {
 }
 
 /// Policies apply to commits: those in State, and those that the commit itself adds with their
-/// parameters. They also apply to deleted objects. A policy that only warns refuses no commit.
+/// parameters. They also apply to deleted objects. A policy that only warns rejects no commit.
 #[test]
 fn admission_policies_apply_to_commits() {
     let mut world = World::new();
@@ -258,8 +258,8 @@ fn commits_create_update_and_prune_crds_and_custom_resources() {
     let ripe = plums("{grams: {type: integer}, ripe: {type: boolean, default: true}}");
     assert_eq!(world.commit(&[("z/kinds.yaml", Some(ripe))]).problems, []);
     assert_eq!(spec(&world, "a"), Some(serde_json::json!({"grams": 1, "ripe": true})));
-    // The definition begins to forbid an existing object: the commit is refused, and the
-    // problem names the line of the object.
+    // The definition begins to forbid an existing object: the commit is rejected, and the problem
+    // names the line of the object.
     let small = plums("{grams: {type: integer, maximum: 1}}");
     let refused = world.commit(&[("z/kinds.yaml", Some(small))]);
     assert_eq!(refused.problems[0].file, "b.yaml");
@@ -274,8 +274,7 @@ fn commits_create_update_and_prune_crds_and_custom_resources() {
 }
 
 /// Must not happen: a kustomization is not rendered again although a path that it reads has
-/// changed, inside or outside its folder; or a kustomization is rendered again without a
-/// change.
+/// changed, inside or outside its directory; or a kustomization is rendered again without a change.
 #[test]
 fn kustomization_is_rendered_again_only_when_its_inputs_change() {
     let mut world = World::new();
@@ -319,19 +318,19 @@ fn kustomization_is_rendered_again_only_when_its_inputs_change() {
     assert!(world.state.view().object(&key("ConfigMap/default/a-web")).is_none());
     world.commit(&[("envs/a/kustomization.yml", None), ("envs/b/kustomization.yaml", None)]);
     assert!(world.state.view().object(&key("ConfigMap/default/web")).is_some());
-    // Files that are manifests of their own until their folder gets a kustomization, and again
+    // Files that are standalone manifests until their directory gets a kustomization, and again
     // after it is removed.
     let top = Some("resources: []\nnamePrefix: x-\n".to_owned());
     let gone = world.commit(&[("plain/kustomization.yaml", top)]);
     assert_eq!(gone.deletes, [key("ConfigMap/default/plain")]);
     let back = world.commit(&[("plain/kustomization.yaml", None)]);
     assert_eq!((back.wanted.len(), back.deletes.len()), (1, 0));
-    // The commit is refused, and then repaired by adding the missing file.
+    // The commit is rejected, and then repaired by adding the missing file.
     let wants = Some("resources: [late.yaml]\n".to_owned());
     assert_eq!(world.commit(&[("late/kustomization.yaml", wants)]).problems.len(), 1);
     assert_eq!(world.commit(&[("late/late.yaml", Some(map("late", "one")))]).problems, []);
     assert!(world.state.view().object(&key("ConfigMap/default/late")).is_some());
-    // A rule hides a kustomization: its files become manifests of their own.
+    // A rule hides a kustomization: its files become standalone manifests.
     let rules = render::IGNORE_FILE;
     let hidden = world.commit(&[(rules, Some("late/kustomization.yaml\n".to_owned()))]);
     assert_eq!((hidden.problems.len(), hidden.deletes.len()), (0, 0));
@@ -339,7 +338,7 @@ fn kustomization_is_rendered_again_only_when_its_inputs_change() {
     assert_eq!(origin.made_by, None);
 }
 
-/// Must not happen: a change of a base outside the source's folder goes unnoticed.
+/// Must not happen: a change of a base outside the source's directory goes unnoticed.
 #[test]
 fn bases_outside_the_source_directory_are_read_and_watched() {
     let mut world = World::new();
@@ -372,7 +371,7 @@ fn bases_outside_the_source_directory_are_read_and_watched() {
 }
 
 /// Must not happen: a moved tag changes the running objects, a commit cannot be rendered again
-/// while the other repository is down, or a commit is refused for good because the network was
+/// while the other repository is down, or a commit is rejected permanently because the network was
 /// down.
 #[test]
 fn remote_base_is_pinned_at_first_fetch() {
@@ -430,8 +429,8 @@ fn remote_base_is_pinned_at_first_fetch() {
     fs::rename(&lib, &away).unwrap();
     assert_eq!(read(remembered()), "one");
 
-    // The server waits for a base that cannot be reached; a mistake is a problem, and the only
-    // one.
+    // The server waits for a base that cannot be reached; an invalid reference is a problem, and
+    // the only one.
     let patch = "patches: [{patch: '{apiVersion: v1, kind: ConfigMap, metadata: {name: web}}'}]\n";
     let problems = world.commit(&[("kustomization.yaml", over("v2", patch))]).problems;
     assert_eq!(problems.len(), 1, "{problems:?}");
@@ -439,7 +438,7 @@ fn remote_base_is_pinned_at_first_fetch() {
     assert_eq!(world.known().waits(), Some(&problems[0]));
     fs::rename(&away, &lib).unwrap();
     let problems = world.commit(&[]).problems;
-    assert!(problems[0].message.contains("a tag \"v2\" does not exist"), "{problems:?}");
+    assert!(problems[0].message.contains("tag \"v2\" does not exist"), "{problems:?}");
     assert_eq!(world.known().waits(), None);
     git(&lib, &["tag", "v2"]);
     assert_eq!(world.commit(&[]).problems, []);
@@ -449,11 +448,11 @@ fn remote_base_is_pinned_at_first_fetch() {
     let many: String = (0..40).map(|n| format!("- {url}//web?ref=v{n}\n")).collect();
     let problems =
         world.commit(&[("kustomization.yaml", Some(format!("resources:\n{many}")))]).problems;
-    let over = problems.iter().filter(|p| p.message.contains("more than 32 other")).count();
+    let over = problems.iter().filter(|p| p.message.contains("more than 32 remote bases")).count();
     assert_eq!(over, 8, "{problems:?}");
 }
 
-/// Answers this number of requests on a loopback port; `answer` makes the answer from the path.
+/// Serves this number of requests on a loopback port; `answer` builds the response from the path.
 fn serve(times: usize, answer: fn(&str) -> String) -> (String, thread::JoinHandle<()>) {
     use std::io::{BufRead, BufReader, Write};
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -494,9 +493,9 @@ fn url_resource_is_pinned_at_first_download() {
     let (url, serving) = serve(5, answer);
     let names = ["latest/a", "page", "gone", "away"].map(|name| format!("- {url}/{name}.yaml\n"));
     world.commit(&[("kustomization.yaml", Some(format!("resources:\n{}", names[0])))]);
-    // A source in a local folder may not name a plain http URL; a person may.
+    // A source in a local directory is not allowed to reference a plain http URL; a user is.
     let found = world.known().manifests().problems(&render::Options::default());
-    assert!(found[0].message.contains("write https://"), "{found:?}");
+    assert!(found[0].message.contains("use https://"), "{found:?}");
     let kept = git::Bases::temporary().unwrap();
     let read = |world: &World, bases: RemoteBases| {
         let tip = world.known().commit();
@@ -521,10 +520,11 @@ fn url_resource_is_pinned_at_first_download() {
     let found = known.manifests().problems(&render::Options::default());
     let found: Vec<String> = found.iter().map(|problem| problem.to_string()).collect();
     assert_eq!(found.len(), 3, "{found:?}");
+    assert!(found[0].starts_with("kustomization.yaml:3: ") && found[0].contains("an HTML page"));
     assert!(
-        found[0].starts_with("kustomization.yaml:3: ") && found[0].contains("a page for people")
+        found[1].contains("the server returned 404")
+            && found[2].contains("the server returned 503")
     );
-    assert!(found[1].contains("it answered 404") && found[2].contains("it answered 503"));
     assert!(known.waits().unwrap().message.contains("503"));
 
     let name = (format!("{url}/latest/a.yaml"), "file");
@@ -533,10 +533,10 @@ fn url_resource_is_pinned_at_first_download() {
     assert_eq!(same.unwrap().1, first);
     let other = kept.store_file(&name.0, name.1, map("web", "two").as_bytes(), Some(&first));
     let why = other.map(|_| ()).unwrap_err().to_string();
-    assert!(why.contains("says something else than when it was first taken"), "{why}");
+    assert!(why.contains("has changed since it was first downloaded"), "{why}");
 }
 
-/// Must not happen: the log gets a plain value of a file that was sealed as a whole.
+/// The Raft log must not receive unencrypted values from a file that was sealed as a whole.
 #[test]
 fn whole_file_sops_encryption_is_supported_without_storing_plaintext() {
     let fixture = |name: &str| {
@@ -552,7 +552,9 @@ fn whole_file_sops_encryption_is_supported_without_storing_plaintext() {
     ]);
     let found = world.known().manifests().problems(&render::Options::default());
     assert_eq!(found.len(), 2, "{found:?}");
-    assert!(found.iter().all(|problem| problem.message.contains("there is no key here")));
+    assert!(
+        found.iter().all(|problem| problem.message.contains("no decryption key is configured"))
+    );
     let tip = world.known().commit();
     let known = RenderedCommit::read(&world.mirror, tip, "", None, &keyring).unwrap();
     let names: Vec<String> = known.manifests().keys().map(|key| key.name.to_string()).collect();
@@ -566,8 +568,8 @@ fn whole_file_sops_encryption_is_supported_without_storing_plaintext() {
     }
 }
 
-/// Must not happen: a Secret stays when its SealedSecret is deleted, or pods wait for a value
-/// that no key opens.
+/// A Secret must not remain after its SealedSecret is deleted, and pods must not wait for a value
+/// that no key decrypts.
 #[test]
 fn sealed_secrets_are_created_and_pruned_with_their_files() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/sealed/controller");
@@ -593,7 +595,7 @@ fn sealed_secrets_are_created_and_pruned_with_their_files() {
     assert_eq!(gone.deletes, [Key::parse("Secret/shop/strict").unwrap()]);
 }
 
-/// Must not happen: a link or a submodule refuses a commit although it hides no manifest, or is
+/// Must not happen: a link or a submodule rejects a commit although it hides no manifest, or is
 /// skipped although it hides one.
 #[test]
 fn symlinks_are_rejected_only_where_they_could_hide_a_manifest() {
@@ -650,8 +652,8 @@ fn incremental_render_admits_the_same_as_a_full_render() {
         ("c.yaml", Some(map("c", "one") + &map("d", "one"))),
     ]);
     assert_eq!((moved.wanted.len(), moved.deletes.len()), (3, 1));
-    // The commit is refused, then corrected by removing the bad file: the other changes of the
-    // refused commit still count.
+    // The commit is rejected, then corrected by removing the bad file: the other changes of the
+    // rejected commit still count.
     let twice = [("a/6.yaml", Some(map("m6", "two"))), ("bad.yaml", Some(map("m7", "other")))];
     assert_eq!(world.commit(&twice).problems.len(), 1);
     assert_eq!(world.commit(&[("bad.yaml", None)]).problems, []);

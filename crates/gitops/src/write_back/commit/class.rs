@@ -1,4 +1,4 @@
-//! Sorts writes into those that may share a commit, and limits the order that they set.
+//! Groups writes that can share a commit, and limits the scope of the ordering that they set.
 
 use apiserver::WriteRequest;
 use delivery::purpose::Operation;
@@ -20,7 +20,7 @@ pub(super) fn is_from_helm(request: &WriteRequest) -> bool {
     program.eq_ignore_ascii_case("helm")
 }
 
-/// What a write may do when the branch cannot take it.
+/// What a write is allowed to do when it cannot be pushed.
 pub(super) fn kind(request: &WriteRequest) -> WriteKind {
     if request.key.is::<Freeze>() {
         WriteKind::Freeze
@@ -38,9 +38,9 @@ pub(super) fn may_share_commit(one: &WriteRequest, other: &WriteRequest) -> bool
         && (kind(one), is_from_helm(one)) == (kind(other), is_from_helm(other))
 }
 
-/// Limits a hook, a wave or a dependency that is written through the API to its namespace: the
-/// right to write there must not delay or fail the rollouts of other namespaces. A wave or a
-/// dependency that was pushed keeps its scope until a write changes it.
+/// Limits a hook, a wave or a dependency that is written through the API to its namespace: write
+/// permission there must not delay or fail the rollouts of other namespaces. A wave or a dependency
+/// that was pushed keeps its scope until a write changes it.
 pub(super) fn with_scopes(mut request: WriteRequest) -> WriteRequest {
     let order = |value: &Value| Object::from_value(value).map(|o| kinds::order(&o)).ok();
     let old = request.before.as_ref().and_then(order).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Brings a commit that the leader has made onto the branch and into State, as [`Writer`] decides.
+//! Pushes a commit created by the leader to the branch and applies it to State, as [`Writer`]
+//! decides.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::{
     validate::candidate::ReadPurpose,
 };
 
-/// Seconds that a push may take, from connecting to the last byte.
+/// Timeout in seconds for a push, from connecting to the last byte.
 const PUSH_SECONDS_MAX: u64 = 30;
 
 /// The same for an operational write, which is then applied without the remote.
@@ -37,15 +38,15 @@ pub(crate) struct LocalCommit {
     pub(crate) entry: UnpushedCommit,
 }
 
-/// The time that the remote has for one step of a write.
+/// The timeout for one remote operation of a write.
 pub(super) fn remote_timeout(kind: WriteKind) -> Duration {
     let is_operation = kind == WriteKind::Operation;
     Duration::from_secs(if is_operation { OPERATION_SECONDS_MAX } else { PUSH_SECONDS_MAX })
 }
 
 impl SourceSync {
-    /// Has `make` store a commit on a parent, and makes it the head. `make` returns `None` when the
-    /// files need no change; without a parent, it creates the branch itself, or fails with
+    /// Calls `make` to store a commit on a parent, and makes it the head. `make` returns `None` if
+    /// the files need no change; without a parent, it creates the branch itself, or fails with
     /// [`CommitFailure::Exists`]. The caller holds the commit lock.
     pub(crate) async fn deliver<F>(
         &self,
@@ -122,7 +123,7 @@ impl SourceSync {
         match delivery.await.map_err(unavailable)?.map_err(|error| of_git(&error))? {
             Delivery::Done => Ok(PushEnd::Done(commit.id)),
             Delivery::Moved => Ok(PushEnd::Moved),
-            // An error would tell the writer that nothing happened, and the push may have arrived.
+            // An error would imply that nothing happened, but the push may have succeeded.
             Delivery::Unconfirmed(_) if is_on_head => self.apply(parent, commit).await,
             Delivery::Unconfirmed(error) => Err(of_git(&error)),
         }
@@ -156,7 +157,7 @@ impl SourceSync {
         Err(CommitFailure::Refused(record.map(|r| r.status.problems).unwrap_or_default()))
     }
 
-    /// Admits the new commits of the branch, if the remote answers soon. The caller holds the
+    /// Applies the new commits of the branch, if the remote responds quickly. The caller holds the
     /// commit lock.
     pub(crate) async fn catch_up(&self) {
         if !leader::is_unreachable(&self.store.view())

@@ -20,7 +20,7 @@ use super::{class, message, plaintext_file, plaintext_file::PlaintextFile};
 use crate::render::{cache::RenderedCommit, kustomizations, sealed::shown};
 
 /// The error of a write that was abandoned at the deadline of its commit.
-const OUT_OF_TIME: &str = "your writes before it took too long";
+const OUT_OF_TIME: &str = "timed out waiting for your earlier writes";
 
 /// The commit and the view that writes are based on.
 pub(crate) struct EditBase<'a> {
@@ -28,7 +28,7 @@ pub(crate) struct EditBase<'a> {
     pub(crate) known: &'a RenderedCommit,
     pub(crate) view: &'a View,
     pub(crate) spec: &'a GitSourceSpec,
-    /// The keys that open sealed files, and the recipients of new ones.
+    /// The keys that decrypt sealed files, and the recipients of new ones.
     pub(crate) keyring: &'a Keyring,
     pub(crate) quota: Quota,
     pub(crate) now: Timestamp,
@@ -37,7 +37,7 @@ pub(crate) struct EditBase<'a> {
 }
 
 impl EditBase<'_> {
-    /// The file or folder at a path of the commit.
+    /// The file or directory at a path of the commit.
     pub(super) fn find(&self, path: &str) -> PathContent {
         if self.begins {
             return PathContent::Nothing;
@@ -64,7 +64,7 @@ impl EditBase<'_> {
 pub(super) enum WriteOutcome {
     /// The write is in the commit.
     Made,
-    /// The write is refused, whether it is made alone or with the others.
+    /// The write is rejected, whether it is made alone or with the others.
     Refused(CommitFailure),
     /// The write conflicts with an earlier write. It is made after the commit of that write, so
     /// that the answer can name the commit.
@@ -87,7 +87,7 @@ pub(super) fn gather(edit_base: &EditBase<'_>, requests: &[WriteRequest]) -> Com
     gather_until(edit_base, requests, || false)
 }
 
-/// As [`gather`], but once `is_late`, the writes after the first are refused without any work.
+/// Like [`gather`], but once `is_late`, the writes after the first are rejected without any work.
 pub(super) fn gather_until(
     edit_base: &EditBase<'_>,
     requests: &[WriteRequest],
@@ -124,7 +124,7 @@ impl<'g> Draft<'g> {
     }
 
     /// Adds a write. The draft stays as it was unless the write changes only its own object and
-    /// would be admitted.
+    /// would be accepted.
     fn add(&mut self, request: &WriteRequest) -> Result<(), CommitFailure> {
         let edit_base = self.edit_base;
         let EditBase { known, view, spec, now, .. } = *edit_base;
@@ -155,7 +155,7 @@ impl<'g> Draft<'g> {
             return Err(CommitFailure::Forbidden(freeze::hold_message(hold)));
         }
         if let Some(why) =
-            edit_base.quota.refusal_of_commit(view, &candidate.wanted, &candidate.deletes)
+            edit_base.quota.commit_rejection(view, &candidate.wanted, &candidate.deletes)
         {
             return Err(CommitFailure::OverQuota(why));
         }
@@ -169,7 +169,7 @@ impl<'g> Draft<'g> {
     }
 }
 
-/// Makes the edit that `edit` chooses for the present manifest of an object; returns the files and
+/// Makes the edit that `edit` chooses for the current manifest of an object; returns the files and
 /// that edit.
 fn rewrite(
     edit_base: &EditBase<'_>,
@@ -212,7 +212,7 @@ pub(crate) fn edit_object(
     Ok(made.files.into_iter().map(|(path, content)| (path, content.into())).collect())
 }
 
-/// The edit that a write makes to the present object; an error when another commit changed the same
+/// The edit that a write makes to the current object; an error when another commit changed the same
 /// fields.
 pub(super) fn change(
     request: &WriteRequest,
@@ -261,23 +261,22 @@ pub(super) fn change(
 /// The problem of a write that only sets a number of replicas which an autoscaler overrides.
 fn autoscaled(origin: &Origin, scaler: &Object, replicas: &Value) -> Problem {
     let message = if *replicas == 0 && origin.open {
-        "it says `replicas: 0` already, which takes effect with the next commit: push one"
+        "the manifest already specifies `replicas: 0`, which takes effect with the next commit: push a commit"
             .to_owned()
     } else {
         format!(
-            "the HorizontalPodAutoscaler {} sets its number of replicas, so {replicas} would have \
-             no effect: change minReplicas or maxReplicas there, or scale to 0 to stop all pods",
+            "HorizontalPodAutoscaler {} manages the replica count, so setting it to {replicas} would have no \
+             effect: change its minReplicas or maxReplicas, or scale to 0 to stop all pods",
             scaler.key().name
         )
     };
     Problem { file: origin.file.clone(), line: origin.line, message, ..Problem::default() }
 }
 
-/// The problem of a write that removes the number of replicas from a file that leaves it open.
+/// The problem of a write that removes the replica count from a file that leaves it unset.
 fn left_open(origin: &Origin, after: &Value) -> Problem {
     let message = format!(
-        "it leaves the number of replicas to whoever scales it while it runs: write `replicas: {}` \
-         there to set it",
+        "the manifest leaves the replica count to runtime scaling: add `replicas: {}` to the manifest to set it",
         after["spec"]["replicas"]
     );
     Problem { file: origin.file.clone(), line: origin.line, message, ..Problem::default() }
@@ -293,7 +292,7 @@ fn drift(key: &Key, now: &Object, view: &View) -> Result<edit::Edit, CommitFailu
     })?;
     let (mut ought, live) = (adoptable(&ought), adoptable(live));
     if view.origin(key).is_some_and(|origin| origin.open) {
-        // A number that Git leaves open does not count as a difference.
+        // A replica count that Git leaves unset does not count as a difference.
         ought["spec"]["replicas"] = live["spec"]["replicas"].clone();
     }
     match Delta::between(&ought, &live) {
@@ -302,8 +301,8 @@ fn drift(key: &Key, now: &Object, view: &View) -> Result<edit::Edit, CommitFailu
     }
 }
 
-/// The object in Git, with the fields that the cluster added to the object that the writer saw:
-/// addresses and similar fields are no change of the writer.
+/// The object in Git, plus the fields that the cluster added to the object that the client saw:
+/// addresses and similar fields are not changes by the client.
 fn with_rest(now: &Value, before: &Value) -> Value {
     match (now, before) {
         (Value::Object(now), Value::Object(before)) => {

@@ -12,8 +12,8 @@ use render::edit;
 
 use super::class;
 
-/// Most characters in the first line of a commit's message, so that `git log --oneline` shows the
-/// whole line.
+/// Maximum number of characters in the first line of a commit's message, so that `git log
+/// --oneline` shows the whole line.
 const SUBJECT_CHARS_MAX: usize = 72;
 
 /// The line of one write in the message.

@@ -58,10 +58,10 @@ const BROKEN_OFF: &str =
     "the write was interrupted and may have been committed: read the object before you retry";
 
 /// The error of a write that did not get its turn.
-const TOO_SLOW: &str = "those before it, or the remote, took too long";
+const TOO_SLOW: &str = "timed out waiting for earlier writes or the remote";
 
 impl SourceSync {
-    /// Makes a commit of a write, and admits the commit. Leader only.
+    /// Makes a commit of a write, and accepts the commit. Leader only.
     ///
     /// While a commit is under way, writes wait. The first waiting write that gets the lock makes
     /// one commit of all waiting writes of its author.
@@ -130,7 +130,7 @@ impl SourceSync {
         commit_lock.map_err(|_| CommitFailure::not_now(TOO_SLOW))
     }
 
-    /// The changes that a write would make to its files, at the running commit.
+    /// The changes that a write would make to its files, at the applied commit.
     pub async fn draft(&self, request: WriteRequest) -> Result<Draft, CommitFailure> {
         self.may_write()?;
         let (view, request) = (self.store.view(), class::with_scopes(request));
@@ -159,16 +159,16 @@ impl SourceSync {
         draft.await.and_then(|draft| draft).map_err(unavailable)?
     }
 
-    /// Refuses a write when the cluster would refuse the resulting commit for its signature.
+    /// Rejects a write when the cluster would reject the resulting commit for its signature.
     pub(crate) fn may_write(&self) -> Result<(), CommitFailure> {
         let refused = |why: &str| Err(CommitFailure::Forbidden(why.to_owned()));
         match &self.spec.verify {
-            Some(verify) if verify.approval => {
-                refused("every change needs the approval of another person: commit it")
-            }
+            Some(verify) if verify.approval => refused(
+                "every change requires approval by another person: commit the change to Git",
+            ),
             Some(_) if !self.mirror.signs() => refused(
-                "every commit has to be signed, and the servers have no key: set \
-                 source.signingKeyFile, or commit it",
+                "commits must be signed, but the servers have no signing key: set source.signingKeyFile, or \
+                 commit the change to Git",
             ),
             _ => Ok(()),
         }
@@ -236,10 +236,10 @@ fn store(
 
 /// The id of the commit before the first one.
 pub(crate) fn no_commit() -> CommitId {
-    CommitId::parse(NO_COMMIT).expect("forty digits are an id")
+    CommitId::parse(NO_COMMIT).expect("forty digits are a valid id")
 }
 
-/// An error of the importer, as the failure of a write.
+/// An error of the sync handle, as the failure of a write.
 pub(crate) fn unavailable(error: Error) -> CommitFailure {
     match &error {
         Error::Git(error) => of_git(error),

@@ -1,4 +1,4 @@
-//! The file that a write changes, in plain text: sealed values are opened for the change, and
+//! The plaintext of the file that a write changes: sealed values are decrypted for the change, and
 //! sealed again before other code sees them (docs/adr/0027-sealed-values.md).
 
 use std::collections::BTreeSet;
@@ -25,9 +25,9 @@ pub(super) struct PlaintextFile<'a> {
     repository: &'a Repository<'a>,
     before: &'a Rewritten,
     key: &'a Key,
-    /// The sealed file; `None` for a file in plain text.
+    /// The sealed file; `None` for a file in plaintext.
     opened: Option<SealedFile>,
-    /// The commit with this file in plain text.
+    /// The commit with this file in plaintext.
     pub(super) plain: Rewritten,
 }
 
@@ -38,7 +38,7 @@ struct SealedFile {
 }
 
 impl<'a> PlaintextFile<'a> {
-    /// Opens the file of an object, if the file is sealed.
+    /// Decrypts the file of an object, if it is sealed.
     pub(super) fn open(
         edit_base: &'a EditBase<'a>,
         repository: &'a Repository<'a>,
@@ -55,7 +55,7 @@ impl<'a> PlaintextFile<'a> {
             },
         });
         if let Some(path) = path.as_ref().filter(|path| edit_base.is_sealed_whole(path)) {
-            let why = "the whole file is sealed: change it with `sops`, or seal its values alone";
+            let why = "the whole file is sealed: edit it with `sops`, or seal only its values";
             return Err(problem(path, why.to_owned()));
         }
         let opened = match (path, bytes.filter(|bytes| is_sealed(bytes))) {
@@ -74,7 +74,7 @@ impl<'a> PlaintextFile<'a> {
         Ok(Self { edit_base, repository, before, key, opened, plain })
     }
 
-    /// The plain text of the file, if `path` is its path.
+    /// The plaintext of the file, if `path` is its path.
     pub(super) fn find(&self, path: &str) -> Option<PathContent> {
         let opened = self.opened.as_ref().filter(|opened| opened.path == path)?;
         Some(PathContent::File(opened.plain.text.as_bytes().into()))
@@ -104,7 +104,7 @@ impl<'a> PlaintextFile<'a> {
         }
     }
 
-    /// Refuses a write that would move values from their sealed file into a patch in plain text.
+    /// Rejects a write that would move values from their sealed file into a patch in plaintext.
     fn stays_inside(&self, path: &str, made: &Rewritten) -> Result<(), Problem> {
         let after = self.values(made);
         let is_same = after.is_none() || after == self.values(&self.plain);
@@ -115,8 +115,8 @@ impl<'a> PlaintextFile<'a> {
             return Ok(());
         }
         let why = format!(
-            "it is sealed, and others are made of it, too: everybody would read the patch that \
-             changes {} alone; change it for all with `sops`, or give it a file of its own",
+            "this sealed file is also used by other objects, and a patch that changes only {} would be \
+             unencrypted: change it for all of them with `sops`, or move the object to its own file",
             self.key
         );
         Err(problem(path, why))
@@ -144,14 +144,14 @@ impl<'a> PlaintextFile<'a> {
         }
         let refused = |remedy: &str| {
             let key = self.key;
-            problem(&path, format!("everybody would read here what {key} says, and {remedy}"))
+            problem(&path, format!("{key} would be stored unencrypted in this file, and {remedy}"))
         };
         if self.edit_base.keyring.recipients().is_empty() {
             return Err(refused(NO_KEY));
         }
         if render_file(&path, &bytes).objects.len() != 1 {
             return Err(refused(
-                "others are in its file: move it into one of its own, to be sealed",
+                "the file contains other objects: move it to its own file so that it can be sealed",
             ));
         }
         let sealed = for_cluster(self.edit_base, &path, &bytes)?;
@@ -198,7 +198,7 @@ fn or_plain(
 }
 
 fn text<'b>(path: &str, bytes: &'b [u8]) -> Result<&'b str, Problem> {
-    std::str::from_utf8(bytes).map_err(|_| problem(path, "it is not UTF-8".to_owned()))
+    std::str::from_utf8(bytes).map_err(|_| problem(path, "the file is not valid UTF-8".to_owned()))
 }
 
 fn written(now: Timestamp) -> String {

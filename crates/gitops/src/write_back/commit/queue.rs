@@ -11,10 +11,10 @@ use tokio::sync::oneshot;
 
 use super::class;
 
-/// Most waiting writes: at some 50 ms for each, the last one is done in time.
+/// Maximum number of waiting writes: at some 50 ms for each, the last one is done in time.
 const WAITING_MAX: usize = 256;
 
-/// Most writes in one commit, so that a person can still read it.
+/// Maximum number of writes in one commit, so that a user can still read it.
 const GATHERED_MAX: usize = 64;
 
 /// The answer to a write.
@@ -54,7 +54,7 @@ impl Queue {
     ) -> Result<(u64, oneshot::Receiver<Answer>), CommitFailure> {
         let mut inner = self.lock();
         if inner.waiting.len() >= WAITING_MAX {
-            return Err(CommitFailure::not_now("too many writes wait"));
+            return Err(CommitFailure::not_now("too many pending writes"));
         }
         let (answer, answered) = oneshot::channel();
         let number = inner.next;
@@ -119,7 +119,7 @@ mod tests {
     }
 
     /// Must not happen: a commit with writes of two authors, a write that is made twice, or a write
-    /// that waits for ever.
+    /// that waits forever.
     #[test]
     fn writes_are_batched_per_author_in_order() {
         let queue = Queue::default();

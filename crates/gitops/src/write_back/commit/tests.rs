@@ -55,7 +55,7 @@ fn check(changed: impl Fn(&mut Value), expected: Expect) {
     expected.assert_eq(&format!("{text}\n{words}"));
 }
 
-/// Must not happen: a write that undoes another push, or is refused for fields that nobody else
+/// Must not happen: a write that undoes another push, or is rejected for fields that nobody else
 /// changed.
 #[test]
 fn write_merges_with_concurrent_pushes_field_by_field() {
@@ -99,7 +99,7 @@ fn write_merges_with_concurrent_pushes_field_by_field() {
     );
 }
 
-/// `kubectl scale` says which pods stay, and so whose data go.
+/// `kubectl scale` specifies which pods remain, and therefore whose data is deleted.
 #[test]
 fn scale_down_that_deletes_pvcs_adds_the_prune_approved_trailer() {
     let set = |replicas: u32, policy: &str| {
@@ -170,8 +170,8 @@ fn settings(name: &str, data: Value) -> Value {
     })
 }
 
-/// Must not happen: a write that fails because of another write, that is answered with a commit
-/// without it, or that undoes the write before it.
+/// A write must not fail because of another write, return a commit that does not contain it, or
+/// undo the previous write.
 #[test]
 fn queued_writes_share_one_commit_and_get_individual_results() {
     use serde_json::json;
@@ -239,8 +239,8 @@ fn queued_writes_share_one_commit_and_get_individual_results() {
     assert_eq!((&late.outcomes[0], late.changes.len()), (&Made, 1));
     assert!(late.outcomes[1..].iter().all(|outcome| matches!(outcome, WriteOutcome::Refused(_))));
 
-    // A postponed write is judged in the next round, where it comes first: no other write can cause
-    // its refusal.
+    // A postponed write is evaluated in the next round, where it comes first: no other write can
+    // cause its rejection.
     let alone = gather(&edit_base, &[stale, again]);
     let [WriteOutcome::Refused(CommitFailure::Conflict { fields, other }), Made] =
         &alone.outcomes[..]
@@ -256,7 +256,7 @@ fn queued_writes_share_one_commit_and_get_individual_results() {
     assert_eq!((nothing.changes.len(), nothing.message), (0, Message::default()));
 }
 
-/// Must not happen: a write leaves a value of a sealed Secret in plain text.
+/// Must not happen: a write leaves a value of a sealed Secret in plaintext.
 #[test]
 fn encrypted_secret_in_a_kustomization_stays_encrypted_after_a_write() {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -386,8 +386,8 @@ fn encrypted_secret_in_a_kustomization_stays_encrypted_after_a_write() {
             password: ENC[…
             user: ENC[…
           new-canary: false, ann: false
-        == one: Refused(Refused([Problem { file: "two.yaml", line: 0, field: "", message: "everybody would read here what Secret default/one says, and others are in its file: move it into one of its own, to be sealed" }]))
-        == db-prod: Refused(Refused([Problem { file: "base/db.yaml", line: 0, field: "", message: "it is sealed, and others are made of it, too: everybody would read the patch that changes Secret default/db-prod alone; change it for all with `sops`, or give it a file of its own" }]))
+        == one: Refused(Refused([Problem { file: "two.yaml", line: 0, field: "", message: "Secret default/one would be stored unencrypted in this file, and the file contains other objects: move it to its own file so that it can be sealed" }]))
+        == db-prod: Refused(Refused([Problem { file: "base/db.yaml", line: 0, field: "", message: "this sealed file is also used by other objects, and a patch that changes only Secret default/db-prod would be unencrypted: change it for all of them with `sops`, or move the object to its own file" }]))
         == db-prod: Made
         prod/kustomization.yaml
           patches:

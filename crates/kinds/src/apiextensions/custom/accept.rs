@@ -92,8 +92,8 @@ pub fn accept_names<'a>(
     }
 }
 
-/// Keeps a definition that is being deleted until its objects are gone, and adds a condition that
-/// says so.
+/// Keeps a terminating definition until its objects are deleted, and adds a condition that reports
+/// this.
 pub fn mark_for_cleanup(value: &mut Value, at: Timestamp) {
     let finalizers = &mut value["metadata"]["finalizers"];
     match finalizers.as_array_mut() {
@@ -166,7 +166,7 @@ fn approved_in(definition: &CustomResourceDefinition) -> Option<&str> {
     annotations.get(APPROVED).map(String::as_str)
 }
 
-/// Refuses a definition that extends a Kubernetes group without naming the approval.
+/// Rejects a definition that extends a Kubernetes group without the approval annotation.
 pub(crate) fn approval_problem(definition: &CustomResourceDefinition, check: &mut Check) {
     let at = format!("metadata.annotations[{APPROVED}]");
     if !is_protected(&definition.spec.group) {
@@ -179,11 +179,9 @@ pub(crate) fn approval_problem(definition: &CustomResourceDefinition, check: &mu
         }
         Some(text) if text.starts_with("https://") || text.starts_with("http://") => {}
         Some(text) if text.starts_with("unapproved") => {}
-        Some(text) => check.invalid(
-            at,
-            text,
-            "must be the URL of where it was approved, or begin with \"unapproved\"",
-        ),
+        Some(text) => {
+            check.invalid(at, text, "must be the URL of the approval, or start with \"unapproved\"")
+        }
     }
 }
 

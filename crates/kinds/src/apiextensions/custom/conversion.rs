@@ -1,8 +1,8 @@
-//! Conversion of custom objects between the versions of their kind by a webhook of the definition.
+//! Conversion of custom resources between versions by the definition's webhook.
 //!
-//! In: objects at one version. Out: the question for the webhook, and the objects in its answer.
-//! The caller sends the question. A definition without a webhook needs none of this: its versions
-//! differ only by their schemas. (kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/
+//! Input: objects at one version. Output: the webhook request, and the objects in its response. The
+//! caller sends the request. A definition without a webhook needs none of this: its versions differ
+//! only in their schemas. (kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/
 //! custom-resource-definition-versioning, "Webhook conversion")
 
 use k8s_openapi::{
@@ -37,7 +37,7 @@ impl Conversion {
         Some(Self { client: WebhookClientConfig { ca_bundle, service, url } })
     }
 
-    /// The ConversionReview that asks for objects at another version.
+    /// The ConversionReview that requests objects at another version.
     pub fn question(&self, uid: &str, api_version: &str, objects: &[&Object]) -> Value {
         let objects: Vec<Value> = objects.iter().map(|object| object.value()).collect();
         json!({
@@ -46,8 +46,8 @@ impl Conversion {
         })
     }
 
-    /// The converted objects, in the order of the question; or the reason why the answer is not
-    /// valid, in Kubernetes' words.
+    /// The converted objects in request order, or the reason why the response is invalid, in
+    /// Kubernetes' wording.
     pub fn objects(
         &self,
         uid: &str,

@@ -1,6 +1,6 @@
-//! Mistakes in a custom object that only the API refuses, as Kubernetes does.
+//! Errors in a custom resource that only the API rejects, as Kubernetes does.
 //!
-//! Stored objects and old commits may have such mistakes and must stay valid.
+//! Stored objects and old commits may have such errors and must stay valid.
 
 use model::Object;
 use serde_json::Value;
@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::without_status;
 use crate::{FieldError, KindInfo, apiextensions::structural, meta::field::Check};
 
-/// The mistakes that a write would add to a custom object; none for an object of a built-in kind.
+/// The errors that a write would introduce in a custom resource; none for a built-in kind.
 pub fn new_object_mistakes(
     info: &KindInfo,
     live: Option<&Object>,

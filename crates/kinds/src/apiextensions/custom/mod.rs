@@ -1,10 +1,10 @@
-//! Kinds that a CustomResourceDefinition adds: entries of the registry like the built-in ones.
+//! Kinds added by a CustomResourceDefinition, as registry entries like the built-in ones.
 //!
-//! In: a stored definition, and values that claim to be of its kind. Out: its [`KindInfo`], and the
-//! values: each is read by the schema of the version that it names, and stored at the version
-//! marked `storage`. Where a webhook converts between the versions ([`Conversion`]), a value keeps
-//! its version, and the caller asks the webhook. Called by [`Kinds`](crate::Kinds). Never here: the
-//! check whether a definition's names are free (the caller of [`accept`] knows the other
+//! Input: a stored definition, and values that declare its kind. Output: its [`KindInfo`], and the
+//! values: each is read with the schema of the version that it specifies, and stored at the version
+//! marked `storage`. If a webhook converts between the versions ([`Conversion`]), a value keeps its
+//! version and the caller calls the webhook. Called by [`Kinds`](crate::Kinds). Not here:
+//! checking whether a definition's names are available (the caller of [`accept`] knows the other
 //! definitions).
 //! (kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions)
 
@@ -28,7 +28,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use smol_str::SmolStr;
 
-use super::{structural, structural::Ask};
+use super::{structural, structural::ParsedRequest};
 use crate::{
     FieldError, KindInfo, Reason, ServedAs, Strictness,
     codec::{decode, typed},
@@ -57,7 +57,8 @@ pub(crate) type CustomKinds = OrdMap<GroupKind, Arc<KindInfo>>;
 /// The write for which a value is read; it decides which parts are validated.
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose<'a> {
-    /// A new object or a manifest. A status with a separate path is not stored, and not validated.
+    /// A new object or a manifest. With a status subresource, the status is neither stored nor
+    /// validated.
     Create,
     /// An update of this object: as `Create`, but unchanged parts are not validated.
     Update(&'a Object),
@@ -132,7 +133,7 @@ impl Custom {
         if let Some(version) = self.version(&named).filter(|version| !version.rules().is_empty()) {
             let mut value = object.value();
             without_status(info, &mut value);
-            version.rules().validate(&value, Ask::Alone, &mut check);
+            version.rules().validate(&value, ParsedRequest::Alone, &mut check);
         }
         match check.errors.is_empty() {
             true => Ok((object, warnings)),
@@ -140,7 +141,7 @@ impl Custom {
         }
     }
 
-    /// The objections of the rules to an object that replaces `live`, or to a new one, besides the
+    /// The rule violations of a new object or of one that replaces `live`, in addition to the
     /// errors of [`Custom::admit`].
     pub(crate) fn validate_rules(
         &self,
@@ -158,10 +159,10 @@ impl Custom {
         let (mut value, live) = (new.value(), live.map(Object::value));
         let ask = match &live {
             Some(live) if *live == value => return Ok(()),
-            Some(live) => Ask::After(live),
+            Some(live) => ParsedRequest::After(live),
             None => {
                 without_status(info, &mut value);
-                Ask::First
+                ParsedRequest::First
             }
         };
         let mut check = Check::default();
@@ -207,8 +208,8 @@ impl Custom {
         Ok((object, check.warnings))
     }
 
-    /// Gives a value the version at which it is stored, unless its version says what a webhook has
-    /// to convert.
+    /// Sets a value's version to the storage version, unless a webhook needs the original version
+    /// for conversion.
     fn rename_version(&self, info: &KindInfo, value: &mut Value) {
         if self.conversion.is_none() {
             value["apiVersion"] = info.api_version.as_str().into();
@@ -228,7 +229,8 @@ impl Custom {
         let Pair { live, mut new, update_kind, .. } = pair;
         typed::merge(info, &live, &mut new, update_kind);
         if update_kind == UpdateKind::Status {
-            // Unlike with built-in kinds, a write to the status path changes only the status.
+            // Unlike with built-in kinds, a write to the status subresource changes only the
+            // status.
             new["metadata"] = live["metadata"].clone();
         } else {
             let typed = |value: &Value| ObjectMeta::deserialize(&value["metadata"]).ok();
@@ -252,8 +254,8 @@ impl Custom {
     }
 }
 
-/// Validates a value by its schema. For an invalid value, also reports the broken rules, unless
-/// the errors are of a sort that rules cannot cope with.
+/// Validates a value against its schema. For an invalid value, also reports rule violations, unless
+/// the errors prevent rules from being evaluated.
 fn validate(
     info: &KindInfo,
     version: &Version,
@@ -290,18 +292,22 @@ fn validate(
             value["status"] = status.clone();
         }
     }
-    version.rules().validate(&value, old.as_ref().map_or(Ask::Alone, Ask::After), check);
+    version.rules().validate(
+        &value,
+        old.as_ref().map_or(ParsedRequest::Alone, ParsedRequest::After),
+        check,
+    );
 }
 
-/// Removes the status from a new object, if the kind has a separate path for the status.
+/// Removes the status from a new object if the kind has a status subresource.
 fn without_status(info: &KindInfo, value: &mut Value) {
     if let Some(map) = value.as_object_mut().filter(|_| info.status) {
         map.remove("status");
     }
 }
 
-/// The part of an object whose changes raise the generation: everything except the metadata and a
-/// status with a separate path.
+/// The part of an object whose changes increment the generation: everything except the metadata
+/// and, with a status subresource, the status.
 fn content(info: &KindInfo, value: &Value) -> Value {
     let mut value = value.clone();
     if let Some(map) = value.as_object_mut() {

@@ -1,4 +1,4 @@
-//! The JSON paths of printed columns, in kubectl's syntax, which is older than RFC 9535.
+//! The JSON paths of printer columns, in kubectl's syntax, which predates RFC 9535.
 
 use std::fmt::Write;
 

@@ -36,8 +36,8 @@ pub(super) struct Version {
     pub(super) is_served: bool,
     /// The warning for users of a deprecated version.
     pub(super) deprecation: Option<String>,
-    /// The schema as JSON. It is decoded at its first use, to ten times the size: most versions of
-    /// most definitions are never used.
+    /// The schema as JSON text. It is decoded on first use, because the decoded form is ten times
+    /// larger and most versions of most definitions are never used.
     schema_text: String,
     schema: OnceLock<Value>,
     rules: OnceLock<Rules>,
@@ -51,7 +51,7 @@ pub(super) struct Version {
 /// The fields of a custom object that a Scale reads and writes, as JSON pointers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScalePaths {
-    /// The wanted number of replicas.
+    /// The desired number of replicas.
     pub spec: String,
     /// The current number of replicas.
     pub status: String,
@@ -59,7 +59,7 @@ pub struct ScalePaths {
     pub selector: Option<String>,
 }
 
-/// A printed column.
+/// A printer column.
 #[derive(Debug)]
 struct PrinterColumn {
     name: String,
@@ -108,9 +108,10 @@ impl Version {
                         name: c.name.clone(),
                         type_: c.type_.clone(),
                         format: c.format.clone().unwrap_or_default(),
-                        description: c.description.clone().unwrap_or_else(|| {
-                            format!("The value at {} of the object.", c.json_path)
-                        }),
+                        description: c
+                            .description
+                            .clone()
+                            .unwrap_or_else(|| format!("Value of {} in the object.", c.json_path)),
                         priority: c.priority.unwrap_or_default(),
                         path: JsonPath::parse(&c.json_path),
                     })
@@ -137,7 +138,7 @@ fn age_column() -> PrinterColumn {
         name: "Age".to_owned(),
         type_: "date".to_owned(),
         format: String::new(),
-        description: "How long ago the object was created.".to_owned(),
+        description: "Time since the object was created.".to_owned(),
         priority: 0,
         path: JsonPath::parse(".metadata.creationTimestamp"),
     }
@@ -219,7 +220,7 @@ impl Custom {
     /// The columns of one version, in the form of a Table.
     pub(crate) fn columns(&self, api_version: &str) -> Value {
         let name = Column {
-            description: "The object's name, unique for its kind within its namespace.",
+            description: "Name of the object, unique per kind within its namespace.",
             ..table::NAME
         };
         let own = self.version(api_version).map(|v| &*v.columns).unwrap_or_default();

@@ -1,9 +1,9 @@
 //! Structural schemas: applies the schema of a CustomResourceDefinition to JSON values.
 //!
-//! In: a schema from `openAPIV3Schema`, and a value. [`prune`] removes unknown fields,
-//! [`default_fields`] adds defaults, and [`validate()`] and [`Rules`] (in CEL) report mistakes in
-//! Kubernetes' words. [`is_structural`] validates a schema itself. Never here: the definition
-//! around the schema.
+//! Input: a schema from `openAPIV3Schema`, and a value. [`prune`] removes unknown fields,
+//! [`default_fields`] adds defaults, and [`validate()`] and [`Rules`] (in CEL) report errors in
+//! Kubernetes' wording. [`is_structural`] validates the schema itself. Not here: the definition
+//! that contains the schema.
 //! (kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions)
 
 mod rules;
@@ -18,12 +18,12 @@ use serde_json::{Map, Value};
 
 use crate::meta::field::join;
 
-pub(crate) use rules::{Ask, Rules};
+pub(crate) use rules::{ParsedRequest, Rules};
 pub(crate) use shape::is_structural;
 pub(crate) use strict::validate_strictly;
 pub(crate) use validate::{validate, validate_change};
 
-/// The fields that an embedded object keeps even when its schema lacks them.
+/// The fields that an embedded object keeps even if its schema does not list them.
 const OF_EVERY_OBJECT: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
 /// Removes the fields that a schema does not have, and adds their paths to `gone`.

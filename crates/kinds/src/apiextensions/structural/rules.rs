@@ -23,7 +23,7 @@ const REASONS: [(&str, Reason); 4] = [
     ("FieldValueDuplicate", Reason::Duplicate),
 ];
 
-/// Longest message that a `messageExpression` makes, in bytes: Kubernetes' own limit.
+/// Maximum length in bytes of a message from a `messageExpression`, as in Kubernetes.
 const MESSAGE_BYTES_MAX: usize = 5120;
 
 /// The rules of a schema.
@@ -115,7 +115,7 @@ impl Rules {
         Self::read(schema, "", &mut Check::default())
     }
 
-    /// As [`Rules::of`], but also reports mistakes in the rules; `at` is the path of the schema.
+    /// As [`Rules::of`], but also reports errors in the rules; `at` is the path of the schema.
     pub(crate) fn read(schema: &Value, at: &str, check: &mut Check) -> Self {
         Self { root: Reader { check }.level(schema, true, at, None) }
     }
@@ -126,11 +126,11 @@ impl Rules {
 
     /// Reports the parts of a value that break a rule. Rules with `oldSelf` run where the older
     /// object has a value; the other rules do not run again on unchanged parts.
-    pub(crate) fn validate(&self, value: &Value, ask: Ask<'_>, check: &mut Check) {
+    pub(crate) fn validate(&self, value: &Value, ask: ParsedRequest<'_>, check: &mut Check) {
         let Some(root) = &self.root else { return };
         let old = match ask {
-            Ask::First | Ask::Alone => None,
-            Ask::After(live) => Some(live),
+            ParsedRequest::First | ParsedRequest::Alone => None,
+            ParsedRequest::After(live) => Some(live),
         };
         Validator { ask, check, left: OBJECT_COST_MAX }.level(root, value, old, "");
     }
@@ -138,7 +138,7 @@ impl Rules {
 
 /// The rules to run on an object.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Ask<'a> {
+pub(crate) enum ParsedRequest<'a> {
     /// The rules without `oldSelf`: it is not known yet whether an older object exists.
     Alone,
     /// The rules with `oldSelf` that also apply to a new object; the others have run already.
@@ -152,8 +152,8 @@ struct Reader<'c> {
 }
 
 impl Reader<'_> {
-    /// `lost` is the path of the lowest list above whose items cannot be matched with their older
-    /// version.
+    /// `lost` is the path of the nearest enclosing list whose items cannot be correlated with their
+    /// old versions.
     fn level(
         &mut self,
         schema: &Value,
@@ -342,19 +342,19 @@ fn keys(schema: &Map<String, Value>) -> Option<Vec<String>> {
     Some(keys.iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
-/// Turns `.spec.a['b']` into the continuation of a field's path; the schema must have the path.
+/// Converts `.spec.a['b']` to a suffix for a field path; the path must exist in the schema.
 fn field_path(path: &str, schema: &Value) -> Result<String, String> {
     let (mut rest, mut at, mut shown) = (path.trim(), schema, String::new());
     while !rest.is_empty() {
         let (name, after) = if let Some(inner) = rest.strip_prefix("['") {
-            inner.split_once("']").ok_or("a bracket is not closed")?
+            inner.split_once("']").ok_or("unclosed bracket")?
         } else if let Some(inner) = rest.strip_prefix('.') {
             inner.split_at(inner.find(['.', '[']).unwrap_or(inner.len()))
         } else {
             return Err(format!("expected [ or . but got: {rest}"));
         };
         if name.is_empty() {
-            return Err("a name is empty".to_owned());
+            return Err("empty field name".to_owned());
         }
         let is_field = at.get("properties").is_some_and(|fields| fields.get(name).is_some());
         at = field(at, name).ok_or_else(|| format!("does not refer to a valid field: {name}"))?;
@@ -368,7 +368,7 @@ fn field_path(path: &str, schema: &Value) -> Result<String, String> {
 }
 
 struct Validator<'a, 'c> {
-    ask: Ask<'a>,
+    ask: ParsedRequest<'a>,
     check: &'c mut Check,
     /// The remaining budget of all rules of this object.
     left: u64,
@@ -387,12 +387,14 @@ impl Validator<'_, '_> {
                 return;
             }
             let applies = match self.ask {
-                Ask::Alone => !rule.uses_old,
-                Ask::First => rule.uses_old && rule.rule_text.optional_old_self == Some(true),
-                Ask::After(_) if rule.uses_old => {
+                ParsedRequest::Alone => !rule.uses_old,
+                ParsedRequest::First => {
+                    rule.uses_old && rule.rule_text.optional_old_self == Some(true)
+                }
+                ParsedRequest::After(_) if rule.uses_old => {
                     old.is_some() || rule.rule_text.optional_old_self == Some(true)
                 }
-                Ask::After(_) => !is_same,
+                ParsedRequest::After(_) => !is_same,
             };
             if applies {
                 self.rule(rule, &level.type_, value, old, at);

@@ -1,6 +1,6 @@
-//! Checks that only writes to the API get: the less common formats, and embedded objects.
+//! Checks that apply only to API writes: the less common formats, and embedded objects.
 //!
-//! Commits and stored objects may break them and must stay valid. A format accepts at least the
+//! Commits and stored objects may violate them and must stay valid. A format accepts at least the
 //! strings that Kubernetes accepts.
 
 use std::net::Ipv6Addr;
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// Reports the mistakes in a value that has passed [`validate()`](super::validate()).
+/// Reports the errors in a value that has passed [`validate()`](super::validate()).
 pub(crate) fn validate_strictly(value: &Value, schema: &Value, at: &str, check: &mut Check) {
     match value {
         Value::String(text) => {
@@ -118,7 +118,7 @@ fn is_cidr(text: &str) -> bool {
     is_ipv4(address) && fits(32) || address.parse::<Ipv6Addr>().is_ok() && fits(128)
 }
 
-/// Zero, or a string with a number that a unit follows: `1h30m`, `3 days`.
+/// Zero, or a string with a number followed by a unit: `1h30m`, `3 days`.
 fn is_duration(text: &str) -> bool {
     let mut after_digits = text.split(|c: char| c.is_ascii_digit()).skip(1);
     let is_unit = |rest: &str| {

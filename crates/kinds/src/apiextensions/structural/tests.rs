@@ -1,4 +1,4 @@
-//! Structural schemas, compared with answers of Kubernetes 1.37.1 (`tests/oracle/`) and by value.
+//! Structural schemas, compared with responses of Kubernetes 1.37.1 (`tests/oracle/`) and by value.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -54,7 +54,7 @@ fn cel_rule_violations_match_kubernetes() {
     default_fields(&mut value, &schema);
     let mut check = Check::default();
     let rules = Rules::read(&schema, "", &mut check);
-    rules.validate(&value, Ask::Alone, &mut check);
+    rules.validate(&value, ParsedRequest::Alone, &mut check);
     let ours: Vec<Value> = check
         .errors
         .iter()
@@ -122,7 +122,7 @@ fn int_or_string_accepts_integers_and_strings() {
     assert_eq!(found(&json!(2.5), &json!({ "type": "integer" })).len(), 1);
 }
 
-/// The mistakes in the validation rules of a schema.
+/// The errors in the validation rules of a schema.
 fn wrong_rules(schema: &Value) -> String {
     let mut check = Check::default();
     Rules::read(schema, "s", &mut check);
@@ -193,11 +193,11 @@ fn transition_rules_see_old_self_inside_atomic_objects() {
     assert_eq!(wrong_rules(&schema), "");
     let [old, new] = [1, 2].map(|major| json!({ "ref": { "major": major } }));
     let mut check = Check::default();
-    Rules::of(&schema).validate(&new, Ask::After(&old), &mut check);
+    Rules::of(&schema).validate(&new, ParsedRequest::After(&old), &mut check);
     assert_eq!(check.errors.iter().map(|e| e.field.as_str()).collect::<Vec<_>>(), ["ref.major"]);
 }
 
-/// A deeply nested value is refused, so that it cannot exhaust the stack.
+/// A deeply nested value is rejected, so that it cannot exhaust the stack.
 #[test]
 fn a_value_too_deep_is_refused() {
     let (mut schema, mut value) = (json!({ "type": "string" }), json!("x"));

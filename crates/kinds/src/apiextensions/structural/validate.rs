@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 use super::{field, flag};
 use crate::meta::field::{Check, FieldError, Reason, join};
 
-/// Deepest nesting of a value: deeper values are refused, so that a client cannot exhaust the
-/// stack.
+/// Maximum nesting depth of a value. Deeper values are rejected, so that a client cannot exhaust
+/// the stack.
 const DEPTH_MAX: usize = 64;
 
 /// Validates a value.
@@ -39,7 +39,11 @@ impl Validator<'_> {
             return;
         }
         if self.depth == DEPTH_MAX {
-            self.check.error(at, Reason::Invalid, format!("is nested deeper than {DEPTH_MAX}"));
+            self.check.error(
+                at,
+                Reason::Invalid,
+                format!("exceeds the maximum nesting depth of {DEPTH_MAX}"),
+            );
             return;
         }
         self.depth += 1;
@@ -80,7 +84,7 @@ impl Validator<'_> {
         self.check.error(at, Reason::TypeUnfit, detail);
     }
 
-    /// Reports the first rule that a text breaks.
+    /// Reports the first rule that a string violates.
     fn text(&mut self, text: &str, schema: &Value, at: &str) {
         let length = text.chars().count() as u64;
         if let Some(most) = bound(schema, "maxLength").filter(|most| length > *most) {

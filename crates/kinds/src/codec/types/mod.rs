@@ -1,21 +1,21 @@
 //! The structure of Kubernetes' types, as a table: fields, protobuf numbers, list types, merge
 //! keys.
 //!
-//! In: names of kinds and fields. Out: [`Message`]s and [`Field`]s. Called by the protobuf decoder
-//! of the API, by the patches and by the OpenAPI documents. Never here: reading a value.
-//! `types.tsv` was made from the Go types of Kubernetes 1.37.1 and the list types of its OpenAPI
-//! documents.
+//! Input: names of kinds and fields. Output: [`Message`]s and [`Field`]s. Used by the API's
+//! protobuf decoder, by patches and by the OpenAPI documents. Not here: reading values.
+//! `types.tsv` was generated from the Go types of Kubernetes 1.37.1 and the list types of its
+//! OpenAPI documents.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
 /// The type of a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Type {
-    /// Text.
+    /// A string.
     String,
     /// `true` or `false`.
     Bool,
-    /// A whole number.
+    /// An integer.
     Int,
     /// A number.
     Double,
@@ -37,7 +37,7 @@ pub enum Type {
     Json,
     /// The sets of fields in managedFields.
     Fields,
-    /// A list of texts that is wrapped in a message in protobuf.
+    /// A list of strings that is wrapped in a message in protobuf.
     Wrapped,
     /// A message of the table.
     Message(&'static str),
@@ -45,7 +45,7 @@ pub enum Type {
     OneOf(&'static str),
     /// A list of values of one type.
     List(Box<Type>),
-    /// A map from texts to values of one type.
+    /// A map from strings to values of one type.
     Map(Box<Type>),
 }
 
@@ -105,13 +105,13 @@ pub struct Field {
     pub list: ListType,
     /// The keys of the items, for a list whose items are owned separately.
     pub keys: Vec<&'static str>,
-    /// Whether a map is owned as a single value; when absent, its type decides.
+    /// Whether a map is owned as a single value; if unset, its type decides.
     pub atomic: Option<bool>,
     /// Whether strategic merge patches merge a list, rather than replace it.
     pub merge: bool,
     /// Whether strategic merge patches replace the value.
     pub replace: bool,
-    /// The keys of the items of a merged list; when absent, the items themselves.
+    /// The merge key of a list's items; if unset, the items themselves are the keys.
     pub merge_key: Option<&'static str>,
     /// The OpenAPI extensions for lists, maps and merging.
     pub rules: Rules,
@@ -244,7 +244,7 @@ fn field(at: &dyn Fn(usize) -> &'static str) -> Field {
 mod tests {
     use super::*;
 
-    /// A type that the table names but does not have would end every walk through a value.
+    /// A type that is referenced but missing from the table would stop every traversal of a value.
     #[test]
     fn type_table_contains_every_referenced_type() {
         fn named(typ: &Type) -> Option<&'static str> {

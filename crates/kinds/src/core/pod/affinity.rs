@@ -15,7 +15,7 @@ use crate::{
     meta::{field::Check, names},
 };
 
-/// Whether nodes count on which the pod cannot run.
+/// Whether nodes on which the pod cannot run are included.
 const INCLUSION: [&str; 2] = ["Honor", "Ignore"];
 
 /// Whether values must be valid label values; the values of a preference need not be.
@@ -177,7 +177,7 @@ fn validate_keys(
             check.text(&format!("{field}[{i}]"), key, names::qualified_name(key));
         }
     }
-    // The added key counts as the first mention, so only a second mention is a duplicate.
+    // The added key is the first occurrence, so only a second one is a duplicate.
     let labels = selector.iter().flat_map(|s| s.match_labels.iter().flatten());
     let mut keys_seen: BTreeSet<&str> = labels.map(|(key, _)| key.as_str()).collect();
     for e in selector.iter().flat_map(|s| s.match_expressions.iter().flatten()) {
@@ -194,7 +194,7 @@ fn validate_keys(
     }
 }
 
-/// Validates how the pods like this pod are spread over topologies.
+/// Validates the topology spread constraints of a pod.
 pub(crate) fn validate_spread(at: &str, spec: &PodSpec, check: &mut Check) {
     let all = spec.topology_spread_constraints.as_deref().unwrap_or_default();
     for (i, spread) in all.iter().enumerate() {

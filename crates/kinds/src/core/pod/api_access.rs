@@ -1,28 +1,29 @@
-//! The files by which the programs of a pod reach the API: a token of the pod's account, the
-//! cluster's certificates and the name of the namespace.
+//! The files that a pod uses to access the API: a service account token, the cluster's CA
+//! certificates and the namespace name.
 
 use k8s_openapi::api::core::v1::{PodSpec, ServiceAccount, Volume};
 use model::{Object, fnv1a, name_suffix};
 use serde_json::{Map, Value, json};
 
-/// The folder in which programs look for the files (`rest.InClusterConfig` of client-go).
+/// The directory in which clients look for the files (`rest.InClusterConfig` of client-go).
 const PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// The beginning of the volume's name.
+/// The prefix of the volume's name.
 const PREFIX: &str = "kube-api-access-";
 
-/// Seconds for which the token is valid. Kubernetes recognizes by this number that the author of
-/// the pod did not choose the time.
+/// The token lifetime, in seconds. Kubernetes recognizes from this value that the pod's author did
+/// not choose it.
 const TOKEN_SECONDS: i64 = 3607;
 
-/// Marks a pod as the mirror of a static pod, which its node runs by itself.
+/// Marks a pod as the mirror of a static pod, which its node runs directly.
 pub const MIRROR: &str = "kubernetes.io/config.mirror";
 
-/// The namespace of the pods that show the parts of mainstay.
+/// The namespace of the pods that represent mainstay's components.
 pub const MIRRORS_NAMESPACE: &str = "kube-system";
 
-/// The parts of mainstay that are shown as pods, by the names of Kubernetes' programs. The mirror
-/// pod of a part has that name as the value of [`MIRROR`]; a static pod has a hash there.
+/// The mainstay components that are shown as pods, named after the Kubernetes components. The
+/// mirror pod of a component has that name as the value of [`MIRROR`]; a static pod has a hash
+/// there.
 pub const PARTS: [&str; 6] = [
     "etcd",
     "kube-apiserver",
@@ -32,7 +33,7 @@ pub const PARTS: [&str; 6] = [
     "coredns",
 ];
 
-/// Whether a pod shows a part of mainstay: such a pod is neither placed nor counted.
+/// Whether a pod represents a mainstay component. Such a pod is neither scheduled nor counted.
 pub fn is_part_pod(object: &Object) -> bool {
     object.key().namespace == MIRRORS_NAMESPACE
         && object.key().kind.kind == "Pod"

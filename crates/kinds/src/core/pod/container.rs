@@ -17,7 +17,7 @@ const PULL_POLICIES: [&str; 3] = ["Always", "IfNotPresent", "Never"];
 /// The values of `restartPolicy`, and the actions of restart rules.
 const RESTART_POLICIES: [&str; 3] = ["Always", "Never", "OnFailure"];
 const RESTART_ACTIONS: [&str; 2] = ["Restart", "RestartAllContainers"];
-/// Most rules of one container, and most exit codes of a rule, as in Kubernetes.
+/// Maximum number of rules per container, and of exit codes per rule, as in Kubernetes.
 const RESTART_RULES_MAX: usize = 20;
 const EXIT_CODES_MAX: usize = 255;
 
@@ -61,7 +61,7 @@ pub(crate) fn validate_all(at: &str, scope: &Scope<'_>, check: &mut Check) {
     host_ports(at, spec, check);
 }
 
-/// A container for debugging as a normal container, with the fields that both have.
+/// Converts an ephemeral container to a regular one, with the fields that both have.
 pub fn of_ephemeral(own: &EphemeralContainer) -> Container {
     let own = own.clone();
     Container {
@@ -86,8 +86,8 @@ pub fn of_ephemeral(own: &EphemeralContainer) -> Container {
     }
 }
 
-/// Refuses fields that a container for debugging must not have, such as ports and resources: the
-/// pod must not depend on it.
+/// Rejects fields that an ephemeral container must not have, such as ports and resources: the pod
+/// must not depend on it.
 fn validate_ephemeral(at: &str, c: &EphemeralContainer, spec: &PodSpec, check: &mut Check) {
     let resources = c.resources.as_ref().is_some_and(|r| *r != ResourceRequirements::default());
     let text = "cannot be set for an Ephemeral Container";
@@ -255,7 +255,7 @@ fn validate_ports(at: &str, ports: &[ContainerPort], spec: &PodSpec, check: &mut
     }
 }
 
-/// Refuses two containers of a pod with the same port of the node.
+/// Rejects two containers of a pod that use the same host port.
 fn host_ports(at: &str, spec: &PodSpec, check: &mut Check) {
     let mut seen = BTreeSet::new();
     for (i, c) in spec.containers.iter().enumerate() {

@@ -24,8 +24,8 @@ pub(crate) fn template(template: &mut PodTemplateSpec) {
     spec(template.spec.get_or_insert_default());
 }
 
-/// Whether two templates make the same pods. A default that only one of them has does not count:
-/// otherwise a release with a new default would roll out every workload at its next change.
+/// Whether two templates produce the same pods. Defaults that only one of them has are ignored:
+/// otherwise a release with a new default would roll out every workload on its next change.
 pub fn is_same_template(one: &PodTemplateSpec, other: &PodTemplateSpec) -> bool {
     let with_defaults = |of: &PodTemplateSpec| {
         let mut of = of.clone();
@@ -47,7 +47,7 @@ pub(crate) fn spec(spec: &mut PodSpec) {
     fill(&mut spec.restart_policy, "Always");
     fill(&mut spec.scheduler_name, "default-scheduler");
     let grace = spec.termination_grace_period_seconds.get_or_insert(GRACE_SECONDS);
-    // Kubernetes counts a negative time as one second.
+    // Kubernetes treats a negative period as one second.
     if *grace < 0 {
         *grace = 1;
     }
@@ -132,8 +132,9 @@ fn resources(resources: &mut ResourceRequirements) {
     quantity::round(resources.requests.as_mut());
 }
 
-/// Fills in the defaults that only pods get, because a template keeps what its author wrote: a
-/// request equals its limit, and a port on the node's network is the node's port.
+/// Fills in the defaults that apply only to pods, because a template keeps what its author wrote:
+/// requests default to limits, and with host networking the host port defaults to the container
+/// port.
 pub(crate) fn pod_only(spec: &mut PodSpec) {
     spec.enable_service_links.get_or_insert(true);
     let host_network = spec.host_network == Some(true);

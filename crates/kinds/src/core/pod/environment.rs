@@ -1,4 +1,4 @@
-//! Environment variables of a container, and the fields of a pod that variables and files may show.
+//! Environment variables of a container, and the pod fields that variables and files may expose.
 
 use k8s_openapi::api::core::v1::{
     Container, EnvFromSource, EnvVar, EnvVarSource, FileKeySelector, ObjectFieldSelector, PodSpec,
@@ -9,7 +9,7 @@ use model::Quantity;
 use super::mount;
 use crate::meta::{field::Check, names};
 
-/// The fields of a pod that variables may show, and those that files may show.
+/// The pod fields that variables may expose, and those that files may expose.
 const IN_VARIABLES: [&str; 9] = [
     "metadata.name",
     "metadata.namespace",

@@ -79,9 +79,9 @@ impl Kind for Pod {
     }
 }
 
-/// The time at which its node refused the pod with this status; `None` for every other pod. A
-/// refused pod has failed without a container.
-pub fn refused_at(status: &PodStatus) -> Option<Timestamp> {
+/// The time at which the node rejected the pod with this status; `None` for any other pod. A
+/// rejected pod has failed without running a container.
+pub fn rejected_at(status: &PodStatus) -> Option<Timestamp> {
     let has_failed = status.phase.as_deref() == Some("Failed");
     let never_had_containers = status.container_statuses.as_ref().is_none_or(Vec::is_empty);
     let start = status.start_time.as_ref().filter(|_| has_failed && never_had_containers);
@@ -126,7 +126,7 @@ fn admission_defaults(spec: &mut PodSpec) {
     }
 }
 
-/// The class of service: `Guaranteed`, `Burstable` or `BestEffort`.
+/// The QoS class: `Guaranteed`, `Burstable` or `BestEffort`.
 ///
 /// Source: kubernetes.io/docs/concepts/workloads/pods/pod-qos.
 pub fn qos_class(spec: &PodSpec) -> &'static str {
@@ -190,7 +190,7 @@ const FROZEN: &str = "pod updates may not change fields other than `spec.contain
                       `spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was \
                       previously negative)";
 
-/// Refuses fields that a new pod must not have.
+/// Rejects fields that a new pod must not have.
 pub(crate) fn not_on_create(object: &Object) -> Option<FieldError> {
     let spec = object.view::<Pod>()?.spec.as_ref()?;
     let some = |list: Option<usize>| list.is_some_and(|len| len > 0);
@@ -206,7 +206,7 @@ pub(crate) fn not_on_create(object: &Object) -> Option<FieldError> {
     Some(FieldError { field, reason: Reason::Forbidden, detail })
 }
 
-/// Refuses changes of fields that have a path of their own: containers for debugging
+/// Rejects changes to fields that have their own subresource: ephemeral containers
 /// (`ephemeralcontainers`) and resources (`resize`).
 pub fn only_by_own_path(live: &Object, new: &Object) -> Option<FieldError> {
     let spec = |object: &Object| object.view::<Pod>()?.spec.clone();
@@ -220,7 +220,7 @@ pub fn only_by_own_path(live: &Object, new: &Object) -> Option<FieldError> {
     })
 }
 
-/// Containers for debugging may be added, but neither changed nor removed.
+/// Ephemeral containers may be added, but not changed or removed.
 fn validate_ephemeral(before: &PodSpec, after: &PodSpec, check: &mut Check) {
     let field = "spec.ephemeralContainers";
     for old in before.ephemeral_containers.iter().flatten() {
@@ -235,7 +235,7 @@ fn validate_ephemeral(before: &PodSpec, after: &PodSpec, check: &mut Check) {
     }
 }
 
-/// A pod keeps its class of service, and a limited resource keeps a limit.
+/// A pod keeps its QoS class, and a limited resource keeps a limit.
 fn validate_resize(before: &PodSpec, after: &PodSpec, check: &mut Check) {
     if qos_class(before) != qos_class(after) {
         let text = "Pod QOS Class may not change as a result of resizing";

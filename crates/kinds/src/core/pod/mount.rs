@@ -1,4 +1,4 @@
-//! The mounts of a container: volumes of its pod as folders and as devices.
+//! The mounts of a container: its pod's volumes as directories and as devices.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,7 +103,7 @@ fn climbs(path: &str) -> bool {
     path.split('/').any(|part| part == "..")
 }
 
-/// Refuses a path with `..`.
+/// Rejects a path that contains `..`.
 pub(crate) fn no_climbing(field: &str, path: &str, check: &mut Check) {
     if climbs(path) {
         check.invalid(field, path, "must not contain '..'");
@@ -118,7 +118,7 @@ pub(crate) fn inside(field: &str, path: &str, check: &mut Check) {
     no_climbing(field, path, check);
 }
 
-/// As [`inside`], for files that the agent writes beside its own files, whose names begin with two
+/// As [`inside`], for files that the agent writes next to its own files, whose names start with two
 /// dots.
 pub(crate) fn inside_of_volume(field: &str, path: &str, check: &mut Check) {
     inside(field, path, check);

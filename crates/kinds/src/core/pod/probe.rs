@@ -86,7 +86,7 @@ fn validate_probe(at: &str, name: &str, probe: &Probe, check: &mut Check) {
 struct Handlers(usize);
 
 impl Handlers {
-    /// Whether this is the first handler; refuses a further one.
+    /// Whether this is the first handler; rejects any additional one.
     fn next(&mut self, field: &str, check: &mut Check) -> bool {
         self.0 += 1;
         if self.0 > 1 {

@@ -262,7 +262,7 @@ mod tests {
 
     use crate::{Strictness, admit};
 
-    /// The refusals of a certificate of `signer` with this lifetime.
+    /// The errors for a certificate from `signer` with this lifetime.
     fn refusals(signer: &str, seconds: i32) -> String {
         let certificate = json!({
             "signerName": signer, "keyType": "ED25519", "maxExpirationSeconds": seconds,

@@ -238,7 +238,7 @@ pub(crate) fn validate_annotations(
     }
 }
 
-/// Refuses a container whose profile in the security context differs from the annotation.
+/// Rejects a container whose profile in the security context differs from the annotation.
 fn validate_same_profile(
     at: &str,
     name: &str,
@@ -318,7 +318,7 @@ fn app_armor_of(annotation: &str) -> Option<AppArmorProfile> {
     })
 }
 
-/// Refuses fields that the operating system of the pod does not support.
+/// Rejects fields that the pod's operating system does not support.
 pub(crate) fn validate_system(at: &str, spec: &PodSpec, check: &mut Check) {
     let Some(os) = &spec.os else { return };
     match os.name.as_str() {
@@ -358,7 +358,7 @@ pub(crate) fn validate_system(at: &str, spec: &PodSpec, check: &mut Check) {
     }
 }
 
-/// Refuses all `fields` that `of` sets.
+/// Rejects all `fields` that `of` sets.
 fn forbid(at: &str, of: &impl Serialize, fields: &[&str], text: &str, check: &mut Check) {
     let value = serde_json::to_value(of).unwrap_or(Value::Null);
     for field in fields.iter().filter(|field| value.get(**field).is_some_and(|v| !v.is_null())) {

@@ -15,14 +15,13 @@ const RESTART_POLICIES: [&str; 3] = ["Always", "OnFailure", "Never"];
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 const OPERATORS: [&str; 2] = ["Equal", "Exists"];
 const PREEMPTION_POLICIES: [&str; 2] = ["Never", "PreemptLowerPriority"];
-/// Most bytes of a host name on Linux.
+/// Maximum length of a Linux hostname, in bytes.
 const HOSTNAME_BYTES_MAX: usize = 64;
 /// The limits of a resolver, as in Kubernetes.
 const NAMESERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;
 
-/// Validates a template whose pods run without an end; `owner` is the kind that messages name
-/// (`ReplicaSet`).
+/// Validates a template for long-running pods; `owner` is the kind used in messages (`ReplicaSet`).
 pub(crate) fn validate_template(
     at: &str,
     owner: &str,

@@ -42,7 +42,7 @@ pub(crate) fn validate_all<'a>(at: &str, volumes: &'a [Volume], check: &mut Chec
     valid
 }
 
-/// The order in which Kubernetes looks for sources: the first source that is set counts.
+/// The order in which Kubernetes checks sources: the first one that is set is used.
 const ORDER: [&str; 30] = [
     "emptyDir",
     "hostPath",
@@ -76,8 +76,8 @@ const ORDER: [&str; 30] = [
     "image",
 ];
 
-/// Sources that Kubernetes has removed: the versions since which they are deprecated, and have no
-/// effect.
+/// Sources that Kubernetes has removed, with the versions in which they were deprecated and stopped
+/// working.
 const GIVEN_UP: [(&str, &str, &str); 8] = [
     ("rbd", "v1.28", "v1.31"),
     ("cephfs", "v1.28", "v1.31"),

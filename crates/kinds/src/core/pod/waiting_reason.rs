@@ -1,27 +1,27 @@
-//! The reason why a container does not run, in words that stay the same as long as the reason does.
+//! The reason why a container is not running, as a message that is stable as long as the cause is.
 //!
-//! A container that crashes repeatedly alternates between waiting, running and ending, and its
-//! messages count seconds. The status of a commit and the status branch need one sentence for all
-//! these states.
+//! A container that crashes repeatedly alternates between waiting, running and terminated, and its
+//! messages contain changing durations. The status of a commit and the status branch need one
+//! message for all these states.
 
 use k8s_openapi::api::core::v1::ContainerStatus;
 
-/// Least number of restarts after which a container that does not become ready counts as being in a
-/// loop; a single restart may be chance.
+/// Minimum number of restarts after which a container that does not become ready is considered to
+/// be in a restart loop; a single restart may be incidental.
 const LOOP_RESTARTS_MIN: i32 = 2;
 
-/// The reason why a container does not do its work.
+/// The reason why a container is not working.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ailment {
+pub struct ContainerProblem {
     /// Kubernetes' reason (`CrashLoopBackOff`, `ImagePullBackOff`), or `Restarting`.
     pub reason: String,
     /// The explanation of the reason; may be empty.
     pub message: String,
 }
 
-/// The reason why a container does not run; `None` when the container runs, has done its work or is
-/// still starting.
-pub fn ailment(container: &ContainerStatus) -> Option<Ailment> {
+/// The reason why a container is not running; `None` if it is running, has completed or is still
+/// starting.
+pub fn ailment(container: &ContainerStatus) -> Option<ContainerProblem> {
     let state = container.state.clone().unwrap_or_default();
     let last = container.last_state.as_ref().and_then(|s| s.terminated.as_ref());
     if let Some(waiting) = state.waiting {
@@ -33,13 +33,13 @@ pub fn ailment(container: &ContainerStatus) -> Option<Ailment> {
             }
             "CrashLoopBackOff" => Some(match last {
                 Some(ended) => crashed(container, ended.exit_code),
-                None => Ailment { reason, message: steady(&message) },
+                None => ContainerProblem { reason, message: steady(&message) },
             }),
-            "ErrImagePull" | "ImagePullBackOff" => Some(Ailment {
+            "ErrImagePull" | "ImagePullBackOff" => Some(ContainerProblem {
                 reason: "ImagePullBackOff".to_owned(),
                 message: steady(cause_of_pull(&message)),
             }),
-            _ => Some(Ailment { reason, message: steady(&message) }),
+            _ => Some(ContainerProblem { reason, message: steady(&message) }),
         };
     }
     if let Some(ended) = state.terminated {
@@ -55,15 +55,15 @@ pub fn ailment(container: &ContainerStatus) -> Option<Ailment> {
     last.filter(|ended| unready && ended.exit_code != 0).map(|t| crashed(container, t.exit_code))
 }
 
-fn crashed(container: &ContainerStatus, exit_code: i32) -> Ailment {
+fn crashed(container: &ContainerStatus, exit_code: i32) -> ContainerProblem {
     let reason = match container.restart_count {
         count if count >= LOOP_RESTARTS_MIN => "CrashLoopBackOff",
         _ => "Restarting",
     };
-    Ailment { reason: reason.to_owned(), message: format!("exit code {exit_code}") }
+    ContainerProblem { reason: reason.to_owned(), message: format!("exit code {exit_code}") }
 }
 
-/// The message of the registry, without the words about the back-off.
+/// The registry's message, without the back-off prefix.
 fn cause_of_pull(message: &str) -> &str {
     message.split_once(": ErrImagePull: ").map_or(message, |(_, cause)| cause)
 }

@@ -24,9 +24,9 @@ impl Gateway {
         self.spec.addresses.iter().filter_map(|address| address.value.parse().ok())
     }
 
-    /// Whether the Gateway is served at the addresses of nodes: always, unless it has asked for an
-    /// address of the pool. Its author may rely on a firewall for that address, so the nodes'
-    /// addresses are not a fallback while it is taken.
+    /// Whether the Gateway is served on the node addresses: always, unless it requested an address
+    /// from the pool. Its author may rely on a firewall for that address, so the node addresses are
+    /// not a fallback while it is in use elsewhere.
     pub fn is_served_at_nodes(&self) -> bool {
         let mut conditions = self.status.conditions.iter();
         let is_waiting =

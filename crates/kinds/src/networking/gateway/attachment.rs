@@ -1,8 +1,8 @@
-//! Finds the listeners, the routes that are attached to them, and the objects that routes may name.
+//! Resolves listeners, the routes attached to them, and the objects that routes may reference.
 //!
-//! In: the objects of the Gateway API, with their Namespaces, Secrets and Services. Out: one answer
-//! for the controller that writes the status of a Gateway and for the proxy that answers its
-//! requests. (gateway-api.sigs.k8s.io/reference/spec)
+//! Input: Gateway API objects, with their Namespaces, Secrets and Services. Output: one result,
+//! shared by the controller that writes a Gateway's status and the proxy that serves its requests.
+//! (gateway-api.sigs.k8s.io/reference/spec)
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,21 +18,21 @@ use super::{
 };
 use crate::{HostOwners, TlsSecret, tls_secret};
 
-/// The controller name in GatewayClasses for which the nodes' own proxy answers.
+/// The controller name of GatewayClasses that the built-in proxy serves.
 pub const GATEWAY_CONTROLLER: &str = "mainstay.io/gateway";
 
 /// The kinds of routes that a listener accepts.
 pub const ROUTE_KINDS: [&str; 2] = ["GRPCRoute", "HTTPRoute"];
 
-/// The ports on which nodes also answer for Ingresses, each with its protocol.
+/// The ports on which nodes also serve Ingresses, each with its protocol.
 const SHARED_PORTS: [(u16, &str); 2] = [(80, "HTTP"), (443, "HTTPS")];
 
-/// A mistake in a Gateway or a route, as the reason and the message of a condition.
+/// An error in a Gateway or a route, as the reason and message of a condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// The reason: one word of the Gateway API.
+    /// A Gateway API condition reason.
     pub reason: &'static str,
-    /// The mistake and its remedy, in one sentence.
+    /// The error and its fix, in one sentence.
     pub message: String,
 }
 
@@ -72,7 +72,7 @@ impl ListenerState<'_> {
     }
 }
 
-/// A Gateway for which the nodes' own proxy answers.
+/// A Gateway that the built-in proxy serves.
 #[derive(Clone, Debug)]
 pub struct GatewayState<'a> {
     /// The Gateway.
@@ -87,7 +87,7 @@ pub struct GatewayState<'a> {
 /// hosts that the listener and the route share; `""` stands for every host.
 pub type Attachment = (usize, Vec<String>);
 
-/// All Gateways for which the nodes' own proxy answers.
+/// All Gateways that the built-in proxy serves.
 #[derive(Debug)]
 pub struct Gateways<'a> {
     objects: &'a Objects,
@@ -97,13 +97,13 @@ pub struct Gateways<'a> {
     gateways: Vec<GatewayState<'a>>,
 }
 
-/// Whether the nodes' own proxy answers for a Gateway: always, unless its class names another
+/// Whether the built-in proxy serves a Gateway: always, unless its class specifies another
 /// controller. Ingresses have the same rule.
 pub fn is_own_gateway(gateway: &Gateway, class: Option<&GatewayClass>) -> bool {
     gateway.spec.gateway_class_name.is_empty() || class.is_none_or(is_own_gateway_class)
 }
 
-/// Whether a class names the nodes' own proxy as its controller.
+/// Whether a class specifies the built-in proxy as its controller.
 pub fn is_own_gateway_class(class: &GatewayClass) -> bool {
     class.spec.controller_name == GATEWAY_CONTROLLER
 }
@@ -138,14 +138,14 @@ fn namespace_of<'a>(reference: &'a Reference, own: &'a str) -> &'a str {
     reference.namespace.as_deref().unwrap_or(own)
 }
 
-/// Whether a reference names an object of kind `T`; a reference without a kind also counts.
+/// Whether a reference is to an object of kind `T`; a reference without a kind also matches.
 fn is_kind<T: Resource>(reference: &Reference) -> bool {
     let group = reference.group.as_deref().unwrap_or_default();
     group == T::GROUP && reference.kind.as_deref().is_none_or(|kind| kind == T::KIND)
 }
 
 impl<'a> Gateways<'a> {
-    /// Judges the listeners of all Gateways. If two listeners want one port for different
+    /// Validates the listeners of all Gateways. If two listeners request one port for different
     /// protocols, the older Gateway gets the port.
     pub fn of(objects: &'a Objects) -> Self {
         let grants = objects.list::<ReferenceGrant>();
@@ -195,21 +195,23 @@ impl<'a> Gateways<'a> {
         let mut refusal = None;
         let mut conflict = None;
         if !["HTTP", "HTTPS"].contains(&protocol) {
-            let text = format!("protocol {protocol} is not served: use HTTP or HTTPS");
+            let text = format!("protocol {protocol} is not supported; use HTTP or HTTPS");
             refusal = Some(Fault::new("UnsupportedProtocol", text));
         } else if let Some(host) = &listener.hostname
             && let Some(why) = self.owners.refusal(&object.key().namespace, host)
         {
             refusal = Some(Fault::new("HostReserved", why));
         } else if protocol == "HTTPS" && gateway.spec.tls.frontend.is_some() {
-            // Certificates of clients are not checked, so clients that the author excludes could
+            // Client certificates are not validated, so clients that the author excludes could
             // connect.
-            let text = "certificates of clients are not checked: remove spec.tls.frontend";
+            let text = "client certificate validation is not supported; remove spec.tls.frontend";
             refusal = Some(Fault::new("UnsupportedValue", text.to_owned()));
         } else {
             let holder = *ports.entry(port).or_insert(protocol);
             let shared = SHARED_PORTS.iter().any(|(shared, _)| *shared == port);
-            let text = format!("port {port} is for {holder}: choose another port for {protocol}");
+            let text = format!(
+                "port {port} is already used for {holder}; use a different port for {protocol}"
+            );
             match (holder == protocol, shared) {
                 (true, _) => {}
                 (false, true) => refusal = Some(Fault::new("PortUnavailable", text)),
@@ -228,7 +230,11 @@ impl<'a> Gateways<'a> {
         });
         let unknown = policy.iter().find(|kind| !is_known(kind));
         let unknown = unknown.map(|kind| {
-            let text = format!("{} cannot be attached: use {}", kind.kind, ROUTE_KINDS.join(", "));
+            let text = format!(
+                "route kind {} is not supported; supported kinds: {}",
+                kind.kind,
+                ROUTE_KINDS.join(", ")
+            );
             Fault::new("InvalidRouteKinds", text)
         });
         let (certificate, missing) = match protocol {
@@ -247,9 +253,9 @@ impl<'a> Gateways<'a> {
         let broken = |text: String| Fault::new("InvalidCertificateRef", text);
         let tls = listener.tls.clone().unwrap_or_default();
         if tls.mode.as_deref() == Some("Passthrough") {
-            return Err(broken("TLS cannot be passed through: use mode Terminate".to_owned()));
+            return Err(broken("TLS passthrough is not supported; use mode Terminate".to_owned()));
         }
-        let mut fault = broken("no certificate is named in tls.certificateRefs".to_owned());
+        let mut fault = broken("tls.certificateRefs does not specify a certificate".to_owned());
         for reference in &tls.certificate_refs {
             if !is_kind::<Secret>(reference) {
                 fault = broken(format!("certificate {} is not a Secret", reference.name));
@@ -269,7 +275,8 @@ impl<'a> Gateways<'a> {
         Err(fault)
     }
 
-    /// Checks that one object may name another: in its own namespace, or with a ReferenceGrant.
+    /// Checks that one object may reference another: in its own namespace, or with a
+    /// ReferenceGrant.
     fn permit(&self, from: &Key, to: &Key) -> Result<(), Fault> {
         let is_named = |grant: &ReferenceGrant| {
             let source = grant.spec.from.iter().any(|source| {
@@ -291,15 +298,15 @@ impl<'a> Gateways<'a> {
         }
         let (kind, name, namespace) = (&to.kind.kind, &to.name, &to.namespace);
         let text = format!(
-            "{kind} {name} is in namespace {namespace}, where no ReferenceGrant lets a {} of \
-             namespace {} name it",
+            "{kind} {name} is in namespace {namespace}, and no ReferenceGrant there allows \
+             references to it from {} objects in namespace {}",
             from.kind.kind, from.namespace
         );
         Err(Fault::new("RefNotPermitted", text))
     }
 
-    /// The listeners to which a route is attached by one of its parents, or the reason why there
-    /// are none; `None` for a parent that is not a Gateway of the nodes' own proxy.
+    /// The listeners to which a route is attached through one of its parents, or the reason why
+    /// there are none; `None` for a parent that is not a Gateway of the built-in proxy.
     pub fn attach(
         &self,
         route: &Route,
@@ -332,8 +339,8 @@ impl<'a> Gateways<'a> {
             if !self.lets_in(state, listener, route) {
                 if fault.reason == "NoMatchingParent" {
                     let text = format!(
-                        "listener {} of Gateway {name} takes no {} of namespace {}: see its \
-                         allowedRoutes",
+                        "listener {} of Gateway {name} does not allow {} objects from namespace \
+                         {}; check its allowedRoutes",
                         own.name, route.key.kind.kind, route.key.namespace
                     );
                     fault = Fault::new("NotAllowedByListeners", text);
@@ -343,7 +350,7 @@ impl<'a> Gateways<'a> {
             let hosts = common_hosts(own.hostname.as_deref(), &route.spec.hostnames);
             if hosts.is_empty() {
                 let text = format!(
-                    "listener {} of Gateway {name} is for {}, and none of the hostnames is",
+                    "listener {} of Gateway {name} has hostname {}, which matches none of the route's hostnames",
                     own.name,
                     own.hostname.as_deref().unwrap_or_default()
                 );
@@ -384,7 +391,8 @@ impl<'a> Gateways<'a> {
     pub fn backend(&self, route: &Route, reference: &Reference) -> Result<(Key, i32), Fault> {
         if !is_kind::<Service>(reference) {
             let kind = reference.kind.as_deref().unwrap_or_default();
-            let text = format!("{kind} {} cannot answer: name a Service", reference.name);
+            let text =
+                format!("{kind} {} is not a supported backend; use a Service", reference.name);
             return Err(Fault::new("InvalidKind", text));
         }
         let namespace = namespace_of(reference, &route.key.namespace);
@@ -392,9 +400,8 @@ impl<'a> Gateways<'a> {
         self.permit(&route.key, &key)?;
         let missing = |text: String| Fault::new("BackendNotFound", text);
         let service = self.objects.get(&key).and_then(Object::view::<Service>);
-        let service = service.ok_or_else(|| {
-            missing(format!("Service {namespace}/{} is not there", reference.name))
-        })?;
+        let service = service
+            .ok_or_else(|| missing(format!("Service {namespace}/{} not found", reference.name)))?;
         let ports = || service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
         let port = reference.port.unwrap_or_default();
         if ports().any(|known| known.port == port) {
@@ -402,7 +409,9 @@ impl<'a> Gateways<'a> {
         }
         let known: Vec<String> = ports().map(|port| port.port.to_string()).collect();
         let (name, known) = (&reference.name, known.join(", "));
-        Err(missing(format!("Service {namespace}/{name} has no port {port}: it has {known}")))
+        Err(missing(format!(
+            "Service {namespace}/{name} has no port {port}; available ports: {known}"
+        )))
     }
 
     /// The fault of the first Service that a route names but that gets none of its requests.

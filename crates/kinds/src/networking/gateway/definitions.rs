@@ -31,7 +31,7 @@ pub fn is_served_without(name: &str) -> bool {
     KINDS.values().any(|info| info.resource() == name)
 }
 
-/// The built-in CustomResourceDefinitions, as a repository would hold them.
+/// The built-in CustomResourceDefinitions, as they would appear in a repository.
 pub fn built_in_definitions() -> impl Iterator<Item = Value> {
     TEXTS.into_iter().filter_map(definition)
 }

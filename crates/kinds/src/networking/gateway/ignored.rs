@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::GATEWAY_GROUP;
 use crate::meta::field::Check;
 
-const TEXT: &str = "accepted but not acted on yet";
+const TEXT: &str = "accepted but not implemented yet";
 
 /// The fields of a Gateway's spec without effect. Only a repository's own definitions have the
 /// last one.

@@ -1,5 +1,5 @@
-//! The objects of the Gateway API, with the fields on which the cluster acts. Their definitions
-//! have already filled in defaults and refused invalid values.
+//! The Gateway API objects, with the fields that the cluster implements. Their definitions have
+//! already filled in defaults and rejected invalid values.
 
 use k8s_openapi::{
     ClusterResourceScope, Metadata, NamespaceResourceScope, Resource,
@@ -40,7 +40,7 @@ gateway_kind!(HttpRoute, "HTTPRoute", "httproutes", NamespaceResourceScope);
 gateway_kind!(GrpcRoute, "GRPCRoute", "grpcroutes", NamespaceResourceScope);
 gateway_kind!(ReferenceGrant, "ReferenceGrant", "referencegrants", NamespaceResourceScope);
 
-/// A class of Gateways; names the controller that answers for them.
+/// A class of Gateways; specifies the controller that serves them.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct GatewayClass {
@@ -66,11 +66,11 @@ pub struct Gateway {
     pub metadata: ObjectMeta,
     /// The class and the listeners.
     pub spec: GatewaySpec,
-    /// What the controller has written.
+    /// The status that the controller wrote.
     pub status: GatewayStatus,
 }
 
-/// The part of a Gateway's status that nodes act on.
+/// The part of a Gateway's status that nodes use.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct GatewayStatus {
@@ -80,7 +80,7 @@ pub struct GatewayStatus {
     pub conditions: Vec<GatewayCondition>,
 }
 
-/// The fields of a condition that nodes act on.
+/// The fields of a condition that nodes use.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct GatewayCondition {
@@ -122,7 +122,7 @@ pub struct GatewayAddress {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct GatewayTls {
-    /// The checks of clients' certificates.
+    /// Client certificate validation.
     pub frontend: Option<serde_json::Value>,
 }
 
@@ -132,7 +132,7 @@ pub struct GatewayTls {
 pub struct Listener {
     /// The name by which routes can choose the listener.
     pub name: String,
-    /// `a.example.com` or `*.example.com`; every host when absent.
+    /// `a.example.com` or `*.example.com`. Defaults to all hosts.
     pub hostname: Option<String>,
     /// The port.
     pub port: u16,
@@ -184,7 +184,7 @@ pub struct RoutePolicy {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct RouteNamespaces {
-    /// `Same` (also when absent), `All` or `Selector`.
+    /// `Same` (the default), `All` or `Selector`.
     pub from: Option<String>,
     /// The labels of the namespaces.
     pub selector: Option<LabelSelector>,
@@ -194,7 +194,7 @@ pub struct RouteNamespaces {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct RouteKind {
-    /// The group; the Gateway API when absent.
+    /// The group. Defaults to the Gateway API group.
     pub group: Option<String>,
     /// The kind, such as `HTTPRoute`.
     pub kind: String,
@@ -242,36 +242,36 @@ impl<M> Default for RouteSpec<M> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ParentReference {
-    /// The group; the Gateway API when absent.
+    /// The group. Defaults to the Gateway API group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// `Gateway` when absent.
+    /// The kind. Defaults to `Gateway`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
-    /// The namespace; the namespace of the route when absent.
+    /// The namespace. Defaults to the route's namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
     /// The name of the Gateway.
     pub name: String,
-    /// The name of the listener; all listeners when absent.
+    /// The name of the listener. Defaults to all listeners.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub section_name: Option<String>,
-    /// The port of the listeners; any when absent.
+    /// The port of the listeners. Defaults to any port.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
 }
 
-/// A rule of a route: selects requests, and says how they are handled.
+/// A rule of a route: selects requests and specifies how they are handled.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, rename_all = "camelCase", bound = "M: Deserialize<'de>")]
 pub struct RouteRule<M> {
     /// The conditions, of which a request must meet one; every request is selected when empty.
     pub matches: Vec<M>,
-    /// The changes of requests and answers.
+    /// The filters that modify requests and responses.
     pub filters: Vec<RouteFilter>,
-    /// The Services that answer.
+    /// The backend Services.
     pub backend_refs: Vec<BackendReference>,
-    /// The longest times for an answer.
+    /// The response timeouts.
     pub timeouts: RouteTimeouts,
 }
 
@@ -288,7 +288,7 @@ impl<M> Default for RouteRule<M> {
 pub struct HttpMatch {
     /// The path.
     pub path: PathMatch,
-    /// The method; any when absent.
+    /// The method. Defaults to any method.
     pub method: Option<String>,
     /// The headers.
     pub headers: Vec<ValueMatch>,
@@ -300,10 +300,10 @@ pub struct HttpMatch {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct PathMatch {
-    /// `PathPrefix` (also when absent), `Exact` or `RegularExpression`.
+    /// `PathPrefix` (the default), `Exact` or `RegularExpression`.
     #[serde(rename = "type")]
     pub type_: Option<String>,
-    /// The value to compare with; `/` when absent.
+    /// The value to compare with. Defaults to `/`.
     pub value: Option<String>,
 }
 
@@ -311,7 +311,7 @@ pub struct PathMatch {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct ValueMatch {
-    /// `Exact` (also when absent) or `RegularExpression`.
+    /// `Exact` (the default) or `RegularExpression`.
     #[serde(rename = "type")]
     pub type_: Option<String>,
     /// The name of the header or parameter.
@@ -334,16 +334,16 @@ pub struct GrpcMatch {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct GrpcMethodMatch {
-    /// `Exact` (also when absent) or `RegularExpression`.
+    /// `Exact` (the default) or `RegularExpression`.
     #[serde(rename = "type")]
     pub type_: Option<String>,
-    /// `shop.Cart`; any when absent.
+    /// The service, such as `shop.Cart`. Defaults to any service.
     pub service: Option<String>,
-    /// `Add`; any when absent.
+    /// The method, such as `Add`. Defaults to any method.
     pub method: Option<String>,
 }
 
-/// A change of requests or answers; `type` names the one field that is used.
+/// A filter that modifies requests or responses; `type` selects the one field that is used.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct RouteFilter {
@@ -354,13 +354,13 @@ pub struct RouteFilter {
     pub request_header_modifier: HeaderChanges,
     /// The changes of the headers that the client gets.
     pub response_header_modifier: HeaderChanges,
-    /// The Service that gets copies of the requests; its answers are ignored.
+    /// The Service that gets copies of the requests; its responses are ignored.
     pub request_mirror: RequestMirror,
     /// The address to which the client is redirected.
     pub request_redirect: RequestRedirect,
     /// The changes of the host and the path that the pod gets.
     pub url_rewrite: UrlRewrite,
-    /// The rules for requests from pages of other sites.
+    /// The rules for cross-origin requests.
     pub cors: CorsFilter,
 }
 
@@ -368,9 +368,9 @@ pub struct RouteFilter {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct HeaderChanges {
-    /// Headers that replace the present values.
+    /// Headers that replace the existing values.
     pub set: Vec<Header>,
-    /// Headers that are added to the present values.
+    /// Headers that are appended to the existing values.
     pub add: Vec<Header>,
     /// The names of removed headers.
     pub remove: Vec<String>,
@@ -394,7 +394,7 @@ pub struct RequestMirror {
     pub backend_ref: Reference,
     /// The share in percent; all requests when `fraction` is absent too.
     pub percent: Option<u32>,
-    /// The share as a fraction; counts before `percent`.
+    /// The share as a fraction; takes precedence over `percent`.
     pub fraction: Option<Fraction>,
 }
 
@@ -424,7 +424,7 @@ pub struct RequestRedirect {
     pub path: Option<PathChange>,
     /// The port.
     pub port: Option<u16>,
-    /// The status code of the answer; 302 when absent.
+    /// The status code of the response. Defaults to 302.
     pub status_code: Option<u16>,
 }
 
@@ -438,17 +438,17 @@ pub struct UrlRewrite {
     pub path: Option<PathChange>,
 }
 
-/// A change of the path: of the whole path, or of its beginning.
+/// A replacement for the whole path or for its prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PathChange {
     /// The new path.
     pub replace_full_path: Option<String>,
-    /// The new beginning, which replaces the prefix from the rule's condition.
+    /// The new prefix, which replaces the prefix that the rule matched.
     pub replace_prefix_match: Option<String>,
 }
 
-/// The pages of other sites that may read answers.
+/// The cross-origin pages that may read responses.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct CorsFilter {
@@ -460,13 +460,13 @@ pub struct CorsFilter {
     pub allow_methods: Vec<String>,
     /// The allowed headers of requests.
     pub allow_headers: Vec<String>,
-    /// The headers of answers that the pages may read.
+    /// The response headers that the pages may read.
     pub expose_headers: Vec<String>,
-    /// The seconds for which browsers may store these rules; 5 when absent.
+    /// How long browsers may cache these rules, in seconds. Defaults to 5.
     pub max_age: Option<u64>,
 }
 
-/// A Service that answers, and its share of the requests.
+/// A backend Service and its share of the requests.
 #[derive(Clone, Debug, Deserialize)]
 pub struct BackendReference {
     /// The Service.
@@ -475,7 +475,7 @@ pub struct BackendReference {
     /// The weight of the Service among all Services of the rule.
     #[serde(default = "one")]
     pub weight: u32,
-    /// The changes of the requests and answers of this Service only.
+    /// The filters that apply only to this Service's requests and responses.
     #[serde(default)]
     pub filters: Vec<RouteFilter>,
 }
@@ -484,21 +484,21 @@ fn one() -> u32 {
     1
 }
 
-/// The longest times for an answer, such as `10s`; `0s` means that there is no limit.
+/// The response timeouts, such as `10s`; `0s` means no timeout.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct RouteTimeouts {
-    /// The time from the request to the answer.
+    /// The time from the request to the response.
     pub request: Option<String>,
     /// The part of this time that one pod may take.
     pub backend_request: Option<String>,
 }
 
-/// Allows objects of other namespaces to name objects of the grant's own namespace.
+/// Allows objects in other namespaces to reference objects in the grant's namespace.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct ReferenceGrant {
-    /// The metadata; the namespace is that of the named objects.
+    /// The metadata; the namespace is that of the referenced objects.
     pub metadata: ObjectMeta,
     /// The allowed references.
     pub spec: ReferenceGrantSpec,
@@ -508,13 +508,13 @@ pub struct ReferenceGrant {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct ReferenceGrantSpec {
-    /// The objects that may name others.
+    /// The objects that may reference others.
     pub from: Vec<ReferenceSource>,
-    /// The objects that may be named.
+    /// The objects that may be referenced.
     pub to: Vec<ReferenceTarget>,
 }
 
-/// Objects that may name others.
+/// Objects that may reference others.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct ReferenceSource {
@@ -526,7 +526,7 @@ pub struct ReferenceSource {
     pub namespace: String,
 }
 
-/// Objects that may be named.
+/// Objects that may be referenced.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct ReferenceTarget {
@@ -534,6 +534,6 @@ pub struct ReferenceTarget {
     pub group: String,
     /// Their kind.
     pub kind: String,
-    /// The name of one object; all objects when absent.
+    /// The name of one object. Defaults to all objects.
     pub name: Option<String>,
 }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::networking::ingress::paths::{ExpressionError, compile};
 
-/// The filters that the cluster carries out.
+/// The supported filters.
 const FILTERS: [&str; 6] = [
     "CORS",
     "RequestHeaderModifier",
@@ -47,8 +47,8 @@ impl Route {
         Some(Self { key: object.key().clone(), created, spec, is_grpc })
     }
 
-    /// The first setting of the rules that the cluster cannot carry out; the route is then not
-    /// accepted, and its requests are denied.
+    /// The first unsupported setting in the rules; the route is then not accepted, and its requests
+    /// are denied.
     pub fn fault(&self) -> Option<Fault> {
         self.spec.rules.iter().enumerate().find_map(|(i, rule)| {
             let message = rule_problem(rule)?;
@@ -75,7 +75,10 @@ fn rule_problem(rule: &RouteRule<HttpMatch>) -> Option<String> {
     let unknown = own.chain(theirs).find(|(_, filter)| !FILTERS.contains(&filter.type_.as_str()));
     if let Some((field, filter)) = unknown {
         let known = FILTERS.join(", ");
-        return Some(format!("{field}: {} is not acted on here; use {known}", filter.type_));
+        return Some(format!(
+            "{field}: {} is not supported; supported filters: {known}",
+            filter.type_
+        ));
     }
     rule.matches.iter().enumerate().find_map(|(i, matched)| {
         let path = (matched.path.type_.as_deref() == Some(EXPRESSION))
@@ -89,7 +92,7 @@ fn rule_problem(rule: &RouteRule<HttpMatch>) -> Option<String> {
         texts.extend(path.map(|(field, text)| (field, text.to_owned())));
         texts.into_iter().find_map(|(field, text)| {
             let why = whole_expression(&text).err()?;
-            Some(format!("matches[{i}].{field}.value: is not a regular expression: {why}"))
+            Some(format!("matches[{i}].{field}.value: invalid regular expression: {why}"))
         })
     })
 }

@@ -1,5 +1,5 @@
-//! The annotations that decide who may send requests to an Ingress. A rule that cannot be enforced
-//! closes the Ingress (docs/adr/0076-ingresses-fail-closed.md).
+//! The annotations that control access to an Ingress. If a rule cannot be enforced, the Ingress
+//! fails closed (docs/adr/0076-ingresses-fail-closed.md).
 
 use std::net::IpAddr;
 
@@ -54,9 +54,9 @@ pub struct Access {
     pub denied: Vec<Network>,
     /// The users who may log in.
     pub login: Option<Login>,
-    /// The service that is asked about each request.
+    /// The external service that authorizes each request.
     pub external: Option<ExternalAuth>,
-    /// The certificates that clients must show.
+    /// The certificates that clients must present.
     pub client: Option<ClientAuth>,
 }
 
@@ -65,19 +65,19 @@ pub struct Access {
 pub struct Login {
     /// The Secret with user names and password hashes.
     pub secret: Key,
-    /// Whether each key of the Secret is a user name; otherwise its key `auth` holds lines of
-    /// htpasswd.
+    /// Whether each key of the Secret is a user name; otherwise its key `auth` contains htpasswd
+    /// lines.
     pub is_map: bool,
     /// The realm that the client shows its user.
     pub realm: String,
 }
 
-/// A service that allows a request by answering with a status of 2xx. Texts may have variables.
+/// A service that allows a request by responding with a 2xx status. Strings may contain variables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExternalAuth {
-    /// Where the service is asked.
+    /// The URL of the service.
     pub url: AuthUrl,
-    /// The method with which it is asked.
+    /// The HTTP method of the auth request.
     pub method: String,
     /// The page to which a client is redirected after the status 401.
     pub sign_in: Option<String>,
@@ -85,9 +85,9 @@ pub struct ExternalAuth {
     pub redirect_parameter: String,
     /// Headers for the service, in addition to the client's.
     pub request_headers: Vec<(String, String)>,
-    /// The headers of its answer that the backend gets, in lower case.
+    /// The auth response headers that are passed to the backend, in lower case.
     pub response_headers: Vec<String>,
-    /// Whether its cookies reach the client also when the backend answers with an error.
+    /// Whether its cookies reach the client even if the backend responds with an error.
     pub always_sets_cookies: bool,
 }
 
@@ -125,14 +125,14 @@ impl AuthUrl {
     }
 }
 
-/// The certificates that clients must show.
+/// The certificates that clients must present.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientAuth {
-    /// The Secret with the authorities in `ca.crt`, and perhaps with `ca.crl`.
+    /// The Secret with the CA certificates in `ca.crt` and, optionally, `ca.crl`.
     pub secret: Key,
     /// What happens without a valid certificate.
     pub mode: ClientAuthMode,
-    /// Most intermediate certificates.
+    /// Maximum number of intermediate certificates.
     pub depth: usize,
     /// Whether the backend gets the certificate in a header.
     pub passes_certificate: bool,
@@ -145,7 +145,7 @@ pub struct ClientAuth {
 pub enum ClientAuthMode {
     /// It is denied.
     Required,
-    /// It is denied if it shows an invalid one.
+    /// It is denied if it presents an invalid one.
     Optional,
     /// The backend decides.
     Unverified,
@@ -182,8 +182,8 @@ impl Network {
 /// The message about a rule that cannot be enforced for this reason.
 pub(crate) fn denial(why: &str) -> String {
     format!(
-        "{why}, so all requests are denied: correct or remove it, or list it in the annotation \
-         {IGNORED_ANNOTATIONS} to serve them without it"
+        "{why}, so all requests are denied; fix or remove it, or list it in the \
+         {IGNORED_ANNOTATIONS} annotation to serve requests without it"
     )
 }
 
@@ -213,7 +213,7 @@ pub(crate) fn is_for_host(name: &str) -> bool {
 /// Reads the rules that are implemented.
 pub(crate) fn read(annotations: &mut Annotations<'_>) -> Access {
     let mut networks = |name| {
-        annotations.rule(name, "a list of addresses and ranges", |text| {
+        annotations.rule(name, "a list of IP addresses and CIDRs", |text| {
             text.split(',').map(|one| Network::parse(one.trim())).collect::<Option<Vec<_>>>()
         })
     };
@@ -229,11 +229,11 @@ pub(crate) fn read(annotations: &mut Annotations<'_>) -> Access {
     }
 }
 
-/// The Secret that an annotation names. A user who may write Ingresses in one namespace may lack
-/// the right to read the Secrets of another.
+/// The Secret that an annotation references. A user who can write Ingresses in one namespace might
+/// not have permission to read Secrets in another.
 fn secret(annotations: &mut Annotations<'_>, name: &'static str) -> Option<Key> {
     let own = annotations.namespace;
-    annotations.rule(name, "a Secret of this namespace", |text| {
+    annotations.rule(name, "a Secret in this namespace", |text| {
         let (namespace, name) = text.split_once('/').unwrap_or((own, text));
         (namespace == own).then(|| Key::of::<Secret>(own, name))
     })
@@ -250,7 +250,7 @@ fn login(annotations: &mut Annotations<'_>) -> Option<Login> {
     annotations
         .rule("auth-type", "basic", |text| text.eq_ignore_ascii_case("basic").then_some(()))?;
     if !has_secret {
-        annotations.close("auth-type", "needs the annotation auth-secret".to_owned());
+        annotations.close("auth-type", "requires the auth-secret annotation".to_owned());
     }
     Some(Login { secret: secret(annotations, "auth-secret")?, is_map: is_map == Some(true), realm })
 }
@@ -260,7 +260,7 @@ fn external(annotations: &mut Annotations<'_>) -> Option<ExternalAuth> {
         let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
         names.map(header_name).collect()
     });
-    let wanted = "a list of proxy_set_header directives, the only ones that are implemented";
+    let wanted = "a list of proxy_set_header directives (no other directive is supported)";
     let mut request_headers: Vec<_> =
         annotations.rule("auth-snippet", wanted, header_directives).unwrap_or_default();
     let redirect = annotations.text("auth-request-redirect").unwrap_or("$request_uri");
@@ -311,7 +311,7 @@ fn client(annotations: &mut Annotations<'_>) -> Option<ClientAuth> {
     let passes_certificate = annotations.flag("auth-tls-pass-certificate-to-upstream");
     let error_page = annotations.owned("auth-tls-error-page");
     if annotations.text("auth-tls-secret").is_none() && mode.flatten().is_some() {
-        let why = "needs the annotation auth-tls-secret".to_owned();
+        let why = "requires the auth-tls-secret annotation".to_owned();
         annotations.close("auth-tls-verify-client", why);
     }
     Some(ClientAuth {

@@ -1,4 +1,4 @@
-//! Reads the annotations of an Ingress, and keeps track of those that cannot be followed.
+//! Reads the annotations of an Ingress, and tracks those that cannot be honored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,8 +27,8 @@ const CONTROLLERS: [&str; 13] = [
     "traefik.io",
 ];
 
-/// Rules for access that are meant as such under any prefix: a mistyped one, or one that
-/// ingress-nginx was started with.
+/// Access rules that are recognized under any prefix, such as a mistyped one or a custom one
+/// configured in ingress-nginx.
 const RULES: [&str; 8] = [
     "allowlist-source-range",
     "auth-secret",
@@ -61,7 +61,7 @@ pub(crate) struct Annotations<'a> {
     known: Vec<&'static str>,
     /// The annotations that are ignored for their value, by full name, each with the reason.
     pub(crate) invalid: Vec<(String, String)>,
-    /// The rules for access that cannot be enforced, by full name, each with the reason.
+    /// The access rules that cannot be enforced, by full name, each with the reason.
     pub(crate) unenforced: Vec<(String, String)>,
 }
 
@@ -72,10 +72,10 @@ impl<'a> Annotations<'a> {
         let ignored = values.get(IGNORED_ANNOTATIONS).copied().unwrap_or_default();
         let ignored: BTreeSet<&str> = ignored.split(',').map(str::trim).collect();
         values.retain(|name, _| !ignored.contains(name));
-        // Charts render empty values for rules that are not wanted, so these close nothing.
+        // Charts render empty values for unused rules, so these do not deny any requests.
         let is_rule = |name: &str| name.strip_prefix(PREFIX).is_some_and(|n| RULES.contains(&n));
         let empty = values.iter().filter(|(name, value)| value.is_empty() && is_rule(name));
-        let why = "is empty, and restricts nothing";
+        let why = "is empty and does not restrict access";
         let invalid = empty.map(|(name, _)| ((*name).to_owned(), why.to_owned())).collect();
         values.retain(|_, value| !value.is_empty());
         let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
@@ -110,13 +110,13 @@ impl<'a> Annotations<'a> {
         let text = self.text(name)?;
         let found = read(text);
         if found.is_none() {
-            let why = format!("{text:?} is not {wanted}, and is ignored");
+            let why = format!("{text:?} is not {wanted} and is ignored");
             self.invalid.push((format!("{PREFIX}{name}"), why));
         }
         found
     }
 
-    /// As [`read`](Self::read), for a rule for access: an invalid value closes the Ingress.
+    /// As [`read`](Self::read), for an access rule: an invalid value makes the Ingress fail closed.
     pub(crate) fn rule<T>(
         &mut self,
         name: &'static str,
@@ -131,7 +131,7 @@ impl<'a> Annotations<'a> {
         found
     }
 
-    /// Records that a rule for access cannot be enforced.
+    /// Records that an access rule cannot be enforced.
     pub(crate) fn close(&mut self, name: &str, why: String) {
         self.unenforced.push((format!("{PREFIX}{name}"), why));
     }
@@ -144,7 +144,7 @@ impl<'a> Annotations<'a> {
         self.read(name, "a number", |text| text.parse().ok())
     }
 
-    /// A number of seconds above zero: zero would end every request at once.
+    /// A positive number of seconds: zero would time out every request immediately.
     pub(crate) fn seconds(&mut self, name: &'static str, usual: u64) -> u64 {
         let seconds = |text: &str| text.strip_suffix('s').unwrap_or(text).parse::<u32>().ok();
         let read = |text: &str| seconds(text).filter(|seconds| *seconds > 0);

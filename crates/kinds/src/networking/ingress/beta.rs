@@ -30,7 +30,7 @@ macro_rules! beta_kind {
         #[serde(rename_all = "camelCase")]
         #[schemars(rename = $schema)]
         pub(crate) struct $type {
-            /// Group and version of the object's kind.
+            /// The API group and version of the object.
             api_version: String,
             /// Kind of the object.
             kind: String,
@@ -55,31 +55,31 @@ macro_rules! beta_kind {
 }
 
 beta_kind!(
-    /// HTTP requests from outside, and the Services that answer them. Use `networking.k8s.io/v1`.
+    /// Routes external HTTP requests to Services. Use `networking.k8s.io/v1` instead.
     NetworkingIngress, "Ingress", "ingresses", NamespaceResourceScope, "networking.k8s.io",
     "io.k8s.api.networking.v1beta1.Ingress",
     {
         /// The rules for requests.
         spec: IngressSpec,
-        /// The addresses at which the Ingress answers.
+        /// The addresses at which the Ingress is served.
         status: IngressStatus,
     }
 );
 
 beta_kind!(
-    /// HTTP requests from outside, and the Services that answer them. Use `networking.k8s.io/v1`.
+    /// Routes external HTTP requests to Services. Use `networking.k8s.io/v1` instead.
     ExtensionsIngress, "Ingress", "ingresses", NamespaceResourceScope, "extensions",
     "io.k8s.api.extensions.v1beta1.Ingress",
     {
         /// The rules for requests.
         spec: IngressSpec,
-        /// The addresses at which the Ingress answers.
+        /// The addresses at which the Ingress is served.
         status: IngressStatus,
     }
 );
 
 beta_kind!(
-    /// The controller that answers for Ingresses of a class. Use `networking.k8s.io/v1`.
+    /// Specifies the controller for Ingresses of a class. Use `networking.k8s.io/v1` instead.
     BetaIngressClass, "IngressClass", "ingressclasses", ClusterResourceScope, "networking.k8s.io",
     "io.k8s.api.networking.v1beta1.IngressClass",
     {
@@ -96,7 +96,7 @@ pub(crate) struct IngressSpec {
     /// The Service for requests that match no rule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     backend: Option<IngressBackend>,
-    /// The name of the IngressClass, which decides the controller.
+    /// The name of the IngressClass, which determines the controller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ingress_class_name: Option<String>,
     /// The rules, one for each host.
@@ -111,7 +111,7 @@ pub(crate) struct IngressSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "io.k8s.api.networking.v1beta1.IngressRule")]
 pub(crate) struct IngressRule {
-    /// The host, whose first part may be `*`; all hosts when it is absent.
+    /// The host, whose first label may be `*`. Defaults to all hosts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     host: Option<String>,
     /// The paths of the host.
@@ -127,27 +127,27 @@ pub(crate) struct HttpIngressRuleValue {
     paths: Vec<HttpIngressPath>,
 }
 
-/// A path, and the Service that answers its requests.
+/// A path and the Service that handles its requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "io.k8s.api.networking.v1beta1.HTTPIngressPath")]
 pub(crate) struct HttpIngressPath {
-    /// The Service that answers.
+    /// The backend that handles the requests.
     backend: IngressBackend,
-    /// The path, which begins with `/`.
+    /// The path, which starts with `/`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     path: Option<String>,
-    /// `Exact`, `Prefix` or `ImplementationSpecific`, which is the default.
+    /// `Exact`, `Prefix` or `ImplementationSpecific`. Defaults to `ImplementationSpecific`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     path_type: Option<String>,
 }
 
-/// The Service that answers requests, or another object.
+/// The Service or other object that handles requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "io.k8s.api.networking.v1beta1.IngressBackend")]
 pub(crate) struct IngressBackend {
-    /// An object of another kind that answers, instead of a Service.
+    /// An object of another kind to use instead of a Service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     resource: Option<TypedLocalObjectReference>,
     /// The name of the Service.
@@ -177,7 +177,7 @@ pub fn modernize(value: &mut Value) -> Option<FieldError> {
         to_stored(value);
     }
     let detail = format!(
-        "{api_version:?}: this {kind} is taken as one of {CURRENT}: write apiVersion: {CURRENT}{hint}"
+        "{api_version:?}: this {kind} was converted to {CURRENT}; use apiVersion: {CURRENT}{hint}"
     );
     Some(FieldError { field: "apiVersion".to_owned(), reason: crate::Reason::Invalid, detail })
 }
@@ -269,7 +269,7 @@ mod tests {
             });
             let warning = modernize(&mut value).unwrap();
             assert!(
-                warning.to_string().contains("write apiVersion: networking.k8s.io/v1"),
+                warning.to_string().contains("use apiVersion: networking.k8s.io/v1"),
                 "{warning}"
             );
             let admitted = admit(value, Strictness::Strict).unwrap().object.value();

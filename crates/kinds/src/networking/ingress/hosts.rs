@@ -31,8 +31,8 @@ impl HostOwners {
         Self(owners)
     }
 
-    /// Whether a namespace may serve a host in lower case. The most exact reservation counts, and a
-    /// wildcard stands for any number of labels.
+    /// Whether a namespace may serve a lowercase host. The most specific reservation applies, and a
+    /// wildcard matches any number of labels.
     pub fn allows(&self, namespace: &str, host: &str) -> bool {
         if self.0.is_empty() {
             return true;
@@ -42,7 +42,7 @@ impl HostOwners {
         owners.is_none_or(|owners| owners.contains(namespace))
     }
 
-    /// Whether a host is reserved that a namespace may not serve.
+    /// Whether any host is reserved that this namespace may not serve.
     pub fn excludes(&self, namespace: &str) -> bool {
         self.0.values().any(|owners| !owners.contains(namespace))
     }
@@ -51,8 +51,8 @@ impl HostOwners {
     pub fn refusal(&self, namespace: &str, host: &str) -> Option<String> {
         (!self.allows(namespace, &host.to_ascii_lowercase())).then(|| {
             format!(
-                "{host} is reserved for other namespaces: an administrator can add it to the \
-                 annotation {RESERVED_HOSTS} of Namespace {namespace}"
+                "{host} is reserved for other namespaces; an administrator can add it to the \
+                 {RESERVED_HOSTS} annotation of Namespace {namespace}"
             )
         })
     }

@@ -35,15 +35,15 @@ const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 const PATH_TYPES: [&str; 3] = ["Exact", "ImplementationSpecific", "Prefix"];
 /// The controller of IngressClasses that the proxy on the nodes handles.
 pub const INGRESS_CONTROLLER: &str = "mainstay.io/ingress";
-/// The condition that says whether a node's proxy handles Ingresses; a Node without the condition
-/// does not.
+/// The condition that reports whether a node's proxy handles Ingresses; a Node without the
+/// condition does not.
 pub const INGRESS_CONDITION: &str = "IngressReady";
 /// The annotation that makes an IngressClass the default for Ingresses without a class.
 pub const DEFAULT_CLASS_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
 /// Sequences that a path must not contain, because they are other spellings of another path.
 const BAD_IN_PATHS: [&str; 5] = ["//", "/./", "/../", "%2f", "%2F"];
 const BAD_ENDS_OF_PATHS: [&str; 2] = ["/..", "/."];
-/// Most bytes of the name of a controller.
+/// Maximum length of a controller name, in bytes.
 const CONTROLLER_BYTES_MAX: usize = 250;
 
 /// Whether the proxy on the nodes handles an Ingress. It does unless the class of the Ingress, or
@@ -56,7 +56,7 @@ pub fn is_own_ingress<'a>(
     let named = |class: &&IngressClass, name: &str| class.metadata.name.as_deref() == Some(name);
     let class = match ingress_class(ingress) {
         Some(name) => classes.clone().find(|class| named(class, name)),
-        // The newest default class counts, as in Kubernetes.
+        // The newest default class is used, as in Kubernetes.
         None => classes
             .filter(|class| is_default(class))
             .max_by_key(|class| class.metadata.creation_timestamp.as_ref().map(|t| t.0)),

@@ -3,14 +3,14 @@
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress};
 use regex::bytes::{Regex, RegexBuilder};
 
-/// Most bytes of the text of an expression.
+/// Maximum length of an expression, in bytes.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// Most bytes of a compiled expression, and of its cache on each thread. The time to compile one is
-/// proportional to its size.
+/// Maximum size in bytes of a compiled expression, and of its cache on each thread. Compile time is
+/// proportional to the size.
 const COMPILED_BYTES_MAX: usize = 128 << 10;
 
-/// Most paths of one Ingress that are expressions.
+/// Maximum number of regular expression paths per Ingress.
 const EXPRESSIONS_MAX: usize = 256;
 
 /// The reason why a text cannot be used as a regular expression.
@@ -23,11 +23,11 @@ impl std::fmt::Display for ExpressionError {
     }
 }
 
-/// Compiles an expression. As in PCRE and RE2, `\w` and its like are classes of ASCII, which are a
-/// hundred times smaller than those of Unicode.
+/// Compiles an expression. As in PCRE and RE2, `\w` and similar classes are ASCII-only, which makes
+/// them a hundred times smaller than the Unicode classes.
 pub(crate) fn compile(text: &str) -> Result<Regex, ExpressionError> {
     if text.len() > TEXT_BYTES_MAX {
-        return Err(ExpressionError(format!("it is longer than {TEXT_BYTES_MAX} bytes")));
+        return Err(ExpressionError(format!("longer than {TEXT_BYTES_MAX} bytes")));
     }
     let mut builder = RegexBuilder::new(text);
     builder.size_limit(COMPILED_BYTES_MAX).dfa_size_limit(COMPILED_BYTES_MAX);
@@ -54,7 +54,9 @@ impl PathCompiler {
     pub fn compile(&mut self, path: &HTTPIngressPath) -> Result<Regex, ExpressionError> {
         self.count += 1;
         if self.count > EXPRESSIONS_MAX {
-            return Err(ExpressionError(format!("an Ingress has at most {EXPRESSIONS_MAX}")));
+            return Err(ExpressionError(format!(
+                "an Ingress may have at most {EXPRESSIONS_MAX} regular expressions"
+            )));
         }
         let text = path.path.as_deref().unwrap_or("/");
         let end = if path.path_type == "Exact" { "$" } else { "" };

@@ -1,4 +1,4 @@
-//! The settings that the annotations of an Ingress give the proxy, in the words of ingress-nginx
+//! The proxy settings from the annotations of an Ingress, using the ingress-nginx names
 //! (kubernetes.github.io/ingress-nginx/user-guide/nginx-configuration/annotations).
 
 use k8s_openapi::api::networking::v1::Ingress;
@@ -11,8 +11,8 @@ use super::{
 };
 use crate::registry::inert::TEXT;
 
-/// Annotations whose effect the proxy always has: it buffers and caches nothing, and WebSockets
-/// need no setting.
+/// Annotations that the proxy always satisfies: it buffers and caches nothing, and WebSockets need
+/// no setting.
 const MET_ALWAYS: [&str; 18] = [
     "auth-cache-duration",
     "auth-cache-key",
@@ -79,11 +79,11 @@ pub struct IngressSettings {
     pub protocol: Option<BackendProtocol>,
     /// Seconds that a connection to a backend may take.
     pub connect_seconds: u64,
-    /// Seconds that a backend may pause while it answers.
+    /// Seconds that a backend may pause while it responds.
     pub read_seconds: u64,
     /// Seconds that a backend may pause while it reads a request.
     pub send_seconds: u64,
-    /// Most bytes of a request's body.
+    /// Maximum size of a request body, in bytes.
     pub body_bytes_max: Option<u64>,
     /// Whether paths are regular expressions, even those that are not rewritten.
     pub is_regex: bool,
@@ -99,7 +99,7 @@ pub struct IngressSettings {
     pub access: Access,
     /// The `Host` header for the backends, if it differs from the client's.
     pub upstream_host: Option<String>,
-    /// The rights of pages from other sites (CORS).
+    /// The cross-origin (CORS) settings.
     pub cors: Option<Cors>,
     /// The share of requests that this Ingress takes from the Ingress with the same paths.
     pub canary: Option<Canary>,
@@ -114,14 +114,14 @@ pub enum ToHttps {
     Never,
     /// When the host has a certificate.
     WithCertificate,
-    /// Always: a proxy in front of this one ends TLS.
+    /// Always: a proxy in front of this one terminates TLS.
     Always,
 }
 
-/// The rights of pages from other sites (CORS).
+/// The cross-origin (CORS) settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cors {
-    /// The origins of these pages; `*` stands for all, `https://*.example.com` for one label.
+    /// The allowed origins; `*` matches all, and `https://*.example.com` matches one label.
     pub origins: Vec<String>,
     /// `Access-Control-Allow-Methods`
     pub methods: String,
@@ -196,7 +196,7 @@ impl IngressSettings {
         Annotations::of(ingress).settings()
     }
 
-    /// The rules for which requests to an Ingress are denied.
+    /// The rules that cause requests to an Ingress to be denied.
     pub fn faults(ingress: &Ingress) -> Vec<AccessFault> {
         let mut annotations = Annotations::of(ingress);
         let settings = annotations.settings();
@@ -207,7 +207,7 @@ impl IngressSettings {
         let paths = invalid_paths(ingress, |path| settings.is_expression(path));
         let of_paths = paths.into_iter().map(|(field, why)| AccessFault {
             field,
-            message: format!("{why}, so the requests that it may mean are denied: correct it"),
+            message: format!("{why}, so requests that it might match are denied; fix the path"),
         });
         of_annotations.chain(of_paths).collect()
     }
@@ -252,7 +252,7 @@ impl<'a> Annotations<'a> {
             read_seconds: self.seconds("proxy-read-timeout", usual.read_seconds),
             send_seconds: self.seconds("proxy-send-timeout", usual.send_seconds),
             body_bytes_max: self
-                .read("proxy-body-size", "a size as 8m", bytes)
+                .read("proxy-body-size", "a size such as 8m", bytes)
                 .filter(|bytes| *bytes > 0),
             is_regex: self.flag("use-regex").unwrap_or(false),
             rewrite: self.owned("rewrite-target"),
@@ -266,7 +266,7 @@ impl<'a> Annotations<'a> {
             canary: self.canary(),
             affinity: self.affinity(),
         };
-        let wanted = "off, as certificates of backends are never verified";
+        let wanted = "off (backend certificates are never verified)";
         self.read("proxy-ssl-verify", wanted, |text| (text == "off").then_some(()));
         let rules = self.unused().filter(|(name, value)| access::may_restrict(name, value));
         let why = "may restrict access and is not implemented";
@@ -289,7 +289,7 @@ impl<'a> Annotations<'a> {
 
     fn redirect(&mut self) -> Option<(u16, String)> {
         let status = |text: &str| text.parse().ok().filter(|code| (300..400).contains(code));
-        let wanted = "a status from 300 to 399";
+        let wanted = "a status code from 300 to 399";
         let permanent = self.read("permanent-redirect-code", wanted, status).unwrap_or(301);
         let temporal = self.read("temporal-redirect-code", wanted, status).unwrap_or(302);
         let (for_now, for_good) =
@@ -435,7 +435,7 @@ mod tests {
         warnings(
             &ours(&[("allowlist-source-range", "")]),
             expect![[r#"
-                nginx.ingress.kubernetes.io/allowlist-source-range is empty, and restricts nothing
+                nginx.ingress.kubernetes.io/allowlist-source-range is empty and does not restrict access
             "#]],
         );
     }
@@ -455,15 +455,15 @@ mod tests {
         warnings(
             &not_met,
             expect![[r#"
-                nginx.ingress.kubernetes.io/proxy-read-timeout "soon" is not a number of seconds, and is ignored
-                nginx.ingress.kubernetes.io/limit-rps accepted but not acted on yet
-                nginx.org/proxy-buffering accepted but not acted on yet
-                traefik.ingress.kubernetes.io/router.tls accepted but not acted on yet
+                nginx.ingress.kubernetes.io/proxy-read-timeout "soon" is not a number of seconds and is ignored
+                nginx.ingress.kubernetes.io/limit-rps accepted but not implemented yet
+                nginx.org/proxy-buffering accepted but not implemented yet
+                traefik.ingress.kubernetes.io/router.tls accepted but not implemented yet
             "#]],
         );
     }
 
-    /// Must not happen: a site with a rule for access is open.
+    /// A site with an access rule must never be open to all clients.
     #[test]
     fn unenforceable_access_annotation_fails_closed() {
         let closed = [
@@ -505,7 +505,7 @@ mod tests {
             assert_eq!(IngressSettings::of(&ignored), IngressSettings::default(), "{name}");
         }
         let fault = IngressSettings::faults(&ingress(&of_others[..1])).remove(0);
-        expect!["metadata.annotations[traefik.ingress.kubernetes.io/router.middlewares]: may restrict access and is not implemented, so all requests are denied: correct or remove it, or list it in the annotation mainstay.io/ignore-annotations to serve them without it"].assert_eq(&format!("{}: {}", fault.field, fault.message));
+        expect!["metadata.annotations[traefik.ingress.kubernetes.io/router.middlewares]: may restrict access and is not implemented, so all requests are denied; fix or remove it, or list it in the mainstay.io/ignore-annotations annotation to serve requests without it"].assert_eq(&format!("{}: {}", fault.field, fault.message));
     }
 
     #[test]

@@ -37,7 +37,7 @@ pub enum TlsFault {
     WrongKey,
     /// The proxy cannot sign with a key of this type or size.
     UnsupportedKey,
-    /// The certificate has expired. The proxy still shows it, so [`tls_secret`] accepts it.
+    /// The certificate has expired. The proxy still presents it, so [`tls_secret`] accepts it.
     Expired,
 }
 
@@ -71,17 +71,17 @@ impl TlsFault {
     /// The fault and its effect on clients, in one sentence.
     pub fn sentence(self, secret: &str) -> String {
         let fault = match self {
-            Self::Missing => "is not there",
-            Self::NoCertificate => "has no certificate in tls.crt that can be read",
-            Self::NoKey => "has no private key in tls.key that can be read",
+            Self::Missing => "not found",
+            Self::NoCertificate => "has no readable certificate in tls.crt",
+            Self::NoKey => "has no readable private key in tls.key",
             Self::WrongKey => "has a key in tls.key that does not match the certificate in tls.crt",
             Self::UnsupportedKey => {
-                "has a key that is not RSA of 2048 to 4096 bits, ECDSA P-256, P-384 or P-521, or \
-                 Ed25519"
+                "has an unsupported key (must be RSA with 2048 to 4096 bits, ECDSA P-256, P-384 or \
+                 P-521, or Ed25519)"
             }
-            Self::Expired => "has a certificate in tls.crt that has expired",
+            Self::Expired => "has an expired certificate in tls.crt",
         };
-        format!("Secret {secret} {fault}: its hosts have no certificate that clients trust")
+        format!("Secret {secret} {fault}: its hosts have no trusted certificate")
     }
 }
 
@@ -118,8 +118,8 @@ pub fn validity(chain: &[u8]) -> Option<(Timestamp, Timestamp)> {
     Some((milliseconds(validity.not_before), milliseconds(validity.not_after)))
 }
 
-/// The Secret with the nodes' answers to an ACME server: texts by token (RFC 8555, 8.3).
-pub fn acme_answers() -> Key {
+/// The Secret with the nodes' ACME challenge responses, by token (RFC 8555, 8.3).
+pub fn acme_responses() -> Key {
     Key::of::<Secret>("kube-system", "mainstay-acme-answers")
 }
 

@@ -61,7 +61,7 @@ fn label(name: &'static str, text: Option<&'static str>) -> impl Fn(&mut Value) 
     }
 }
 
-/// The changed lines for a change of an object, or the refusal; and the files after the change.
+/// The changed lines for a change of an object, or the rejection; and the files after the change.
 fn changed(files: &Files, key: &str, change: impl Fn(&mut Value)) -> (String, Files) {
     let old = files.object(key).unwrap().object.value();
     let mut new = old.clone();
@@ -235,7 +235,7 @@ replicas:
               -- {name: web, count: 3}
               +- {name: web, count: 5}
             == Deployment.apps/default/web
-            refused: kustomization.yaml:4: images[0]: Deployment default/side would change, too: edit it there, for both, and commit
+            refused: kustomization.yaml:4: images[0]: Deployment default/side would also change: to change both, edit the file and commit
         "#]],
     );
     let both = |value: &mut Value| {
@@ -451,7 +451,7 @@ secretGenerator:
           -  literals: [password=x]
           +  literals: [password=secret]
         ==
-        refused: user.yaml:1: Pod default/user would change with it: edit both by hand and commit
+        refused: user.yaml:1: Pod default/user would also change: edit both manually and commit
         ==
         kustomization.yaml
           -secretGenerator:
@@ -504,7 +504,7 @@ commonAnnotations:
         &[(WEB_KEY, &label("team", Some("front")))],
         expect![[r#"
             == Deployment.apps/default/web
-            refused: kustomization.yaml:3: labels[0]: Deployment default/side would change, too: edit it there, for both, and commit
+            refused: kustomization.yaml:3: labels[0]: Deployment default/side would also change: to change both, edit the file and commit
         "#]],
     );
 }
@@ -531,8 +531,8 @@ fn new_object_is_added_to_the_enclosing_kustomization() {
         let key = format!("ConfigMap/{namespace}/{name}");
         all += &format!("== {key}\n{}", written(&files, &key, &settings(name, namespace)).0);
     }
-    // In a folder with a kustomization, the new file is listed there; in a folder without one, it
-    // needs no entry.
+    // In a directory with a kustomization, the new file is listed there; in a directory without
+    // one, it needs no entry.
     let files = Files::of(&[
         ("default/kustomization.yaml", "resources: [web.yaml]\n"),
         ("default/web.yaml", WEB),
@@ -566,7 +566,7 @@ fn new_object_is_added_to_the_enclosing_kustomization() {
           -resources: [web.yaml]
           +resources: [web.yaml, kube-public/configmap-extra.yaml]
         == ConfigMap/default/extra
-        refused: kustomization.yaml: it makes ConfigMap kube-public/extra of everything that would be ConfigMap default/extra: ask for that, or commit ConfigMap default/extra where it is not changed
+        refused: kustomization.yaml: this kustomization would rename ConfigMap default/extra to ConfigMap kube-public/extra: request that name, or commit ConfigMap default/extra where it is not renamed
         == ConfigMap/default/shop-extra
         default/configmap-shop-extra.yaml comes
           +apiVersion: v1
@@ -580,7 +580,7 @@ fn new_object_is_added_to_the_enclosing_kustomization() {
           -resources: [web.yaml]
           +resources: [web.yaml, default/configmap-shop-extra.yaml]
         == ConfigMap/default/extra
-        refused: kustomization.yaml: it makes ConfigMap default/shop-extra of everything that would be ConfigMap default/extra: ask for that, or commit ConfigMap default/extra where it is not changed
+        refused: kustomization.yaml: this kustomization would rename ConfigMap default/extra to ConfigMap default/shop-extra: request that name, or commit ConfigMap default/extra where it is not renamed
         == ConfigMap/default/x-extra
         default/configmap-x-extra.yaml comes
           +apiVersion: v1

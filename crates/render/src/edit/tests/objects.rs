@@ -18,7 +18,7 @@ fn map(name: &str, data: &str) -> String {
 
 const SHOP: &str = "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n";
 
-/// Makes an edit, and returns the changed files or the refusal.
+/// Makes an edit, and returns the changed files or the rejection.
 fn wished(files: &[(&str, &str)], key: &str, edit: &Edit) -> String {
     let repository = Files::of(files);
     match repository.rewrite(key, edit) {
@@ -126,7 +126,7 @@ fn edit_finds_its_object_in_multi_document_files_and_lists() {
         == ConfigMap/shop/gone
         refused: ConfigMap shop/gone is no longer in Git
         == Namespace//shop
-        refused: a.yaml:1: ConfigMap shop/m is still in it, at a.yaml:6: delete that, and what else is in it, first
+        refused: a.yaml:1: the namespace still contains ConfigMap shop/m, at a.yaml:6: delete all objects in it first
     "#]].assert_eq(&all);
 }
 
@@ -294,6 +294,6 @@ fn edit_with_side_effects_through_a_yaml_alias_is_refused() {
         apiVersion: v1
         kind: Namespace
         metadata: {name: shop}
-        refused: a.yaml:1: ConfigMap shop/a would become something else than was asked for: edit it there and commit
+        refused: a.yaml:1: ConfigMap shop/a would be rendered differently than requested: edit the file and commit
     "#]].assert_eq(&all);
 }

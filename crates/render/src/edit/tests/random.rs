@@ -1,5 +1,5 @@
 //! Random repositories and edits: either exactly the requested change is made, or nothing changes
-//! and the refusal names a place to edit.
+//! and the rejection names a place to edit.
 
 use model::Key;
 use proptest::prelude::*;
@@ -85,7 +85,7 @@ fn change(value: &mut Value, number: usize) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// What must not happen: a partial change, an additional one, or a refusal without a place to
+    /// What must not happen: a partial change, an additional one, or a rejection without a place to
     /// edit.
     #[test]
     fn random_edit_is_applied_exactly_or_refused_with_a_file_name(

@@ -5,7 +5,7 @@ use std::fmt::{self, Write as _};
 use imbl::{OrdMap, ordmap::DiffItem};
 use smol_str::SmolStr;
 
-use super::{super::Family, listing::Listing};
+use super::{super::family::Family, listing::Listing};
 
 /// The name of the agent's table in each family.
 pub const TABLE_NAME: &str = "mainstay";
@@ -19,7 +19,7 @@ pub fn table(family: Family) -> &'static str {
     }
 }
 
-/// Begins the names of the sets to which the kernel itself adds elements: clients of an endpoint.
+/// The name prefix of the sets that the kernel itself populates: the clients of an endpoint.
 pub(super) const CLIENTS: &str = "clients-";
 
 /// A map or a set of the table.
@@ -36,7 +36,7 @@ pub(super) struct Collection {
 /// A chain of the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Chain {
-    /// The place in the kernel from which packets come; empty when other chains lead here.
+    /// The netfilter hook of the chain; empty for a chain that is only reached from other chains.
     pub(super) hook: &'static str,
     pub(super) rules: Vec<String>,
 }
@@ -96,8 +96,8 @@ impl Contents {
         self.chains.extend(other.chains.clone());
     }
 
-    /// Removes the elements and chains of another table, and its sets of clients, but not what
-    /// others need of [`shareable`](Self::shareable).
+    /// Removes the elements, chains and client sets of another table, except the
+    /// [`shareable`](Self::shareable) ones that others still need.
     pub(in crate::network::rules) fn subtract(
         &mut self,
         other: &Contents,
@@ -115,7 +115,7 @@ impl Contents {
         chains.for_each(|name| drop(self.chains.remove(name)));
     }
 
-    /// The chains and elements that tables of different Services may have alike.
+    /// The chains and elements that the tables of different Services may have in common.
     pub(in crate::network::rules) fn shareable(&self) -> impl Iterator<Item = &str> {
         let hairpin = self.collections.get("hairpin").into_iter();
         let hairpin = hairpin.flat_map(|set| set.elements.keys().map(String::as_str));
@@ -136,8 +136,8 @@ impl Contents {
         self.collections.values().map(|collection| collection.elements.len()).sum()
     }
 
-    /// The input of `nft -f -` that makes the table hold these contents, whatever it holds now. The
-    /// clients of endpoints that stay are remembered.
+    /// The input for `nft -f -` that replaces the table's current contents with these. The client
+    /// sets of remaining endpoints are preserved.
     pub fn replace(&self, found: &Listing) -> String {
         let mut kept = Contents::new(self.family);
         let (table, mut text) = (table(self.family), Text::new(self.family));
@@ -153,7 +153,7 @@ impl Contents {
                 _ => gone.push((kind, name)),
             }
         }
-        // An element may lead to a chain, which can only be deleted after it.
+        // An element may reference a chain, so it must be deleted before the chain.
         gone.iter().for_each(|(kind, name)| text.line(format_args!("flush {kind} {table} {name}")));
         chains.iter().for_each(|name| text.line(format_args!("delete chain {table} {name}")));
         gone.iter()
@@ -161,9 +161,9 @@ impl Contents {
         text.text + &diff(&kept, self)
     }
 
-    /// The input of `nft -f -` that writes some elements of each map and set again: `count` of them
-    /// from the one with the number `from` on, where the first follows the last. The kernel refuses
-    /// it when one of them is missing.
+    /// The input for `nft -f -` that rewrites some elements of each map and set: `count` of them
+    /// starting at index `from`, wrapping around at the end. The kernel rejects it if one of them
+    /// is missing.
     pub fn rewrite(&self, from: usize, count: usize) -> String {
         let mut text = Text::new(self.family);
         for (name, collection) in &self.collections {
@@ -177,9 +177,9 @@ impl Contents {
     }
 }
 
-/// The input of `nft -f -` that changes `old` into `new`, in one transaction: packets meet either
-/// all of the old contents or all of the new. Empty when both are equal. What both share in memory
-/// is not compared.
+/// The input for `nft -f -` that changes `old` into `new` in one transaction: packets see either
+/// all of the old contents or all of the new. Empty when both are equal. Data that both share in
+/// memory is not compared.
 pub fn diff(old: &Contents, new: &Contents) -> String {
     let (table, mut text) = (table(new.family), Text::new(new.family));
     for (name, Collection { kind, definition, .. }) in &new.collections {
@@ -261,7 +261,9 @@ impl Text {
 
     fn line(&mut self, line: fmt::Arguments<'_>) {
         let text = &mut self.text;
-        text.write_fmt(line).and_then(|()| text.write_char('\n')).expect("a String grows");
+        text.write_fmt(line)
+            .and_then(|()| text.write_char('\n'))
+            .expect("writing to a String cannot fail");
     }
 
     fn delete<'a>(&mut self, name: &str, keys: impl IntoIterator<Item = &'a String>) {

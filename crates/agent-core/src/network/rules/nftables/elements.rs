@@ -1,5 +1,5 @@
-//! Changes of elements in the kernel's own form, which needs no `nft`: that program takes three
-//! times as long to read them as the kernel to store them.
+//! Element changes in the kernel's binary format, which bypasses `nft`: it takes three times as
+//! long to parse them as the kernel takes to store them.
 
 use std::net::IpAddr;
 
@@ -12,9 +12,9 @@ use super::contents::{Collection, Contents};
 pub struct ElementChanges {
     /// The name of the map or set.
     pub name: String,
-    /// The keys of the elements that go, or get other data.
+    /// The keys of the elements that are removed or changed.
     pub deleted: Vec<Vec<u8>>,
-    /// The keys and data of the elements that come; after the deletions.
+    /// The keys and data of the elements to add, after the deletions.
     pub added: Vec<(Vec<u8>, Data)>,
 }
 
@@ -25,7 +25,7 @@ pub enum Data {
     None,
     /// An address and a port.
     Target(Vec<u8>),
-    /// The packet goes on in this chain.
+    /// The packet continues in this chain.
     Goto(String),
     /// The packet leaves the table.
     Accept,
@@ -39,7 +39,7 @@ enum Field {
     Address,
     Protocol,
     Port,
-    /// What `numgen` gives.
+    /// The output of `numgen`.
     Number,
 }
 
@@ -57,8 +57,8 @@ pub fn element_changes(old: &Contents, new: &Contents) -> Option<Vec<ElementChan
 }
 
 impl Contents {
-    /// The contents without the elements that [`element_changes`] can add. No packet is changed by
-    /// them alone, except one that asks for masquerading.
+    /// The contents without the elements that [`element_changes`] can add. On their own they modify
+    /// no packet, except one that is marked for masquerading.
     #[must_use]
     pub fn frame(&self) -> Self {
         let mut frame = self.clone();
@@ -106,8 +106,8 @@ fn data(text: &str) -> Option<Data> {
     })
 }
 
-/// Each part fills registers of four bytes. Parts of packets are in the order of the network, and
-/// numbers in that of the processor.
+/// Each field is padded to four-byte registers. Packet fields are in network byte order, and
+/// numbers in host byte order.
 fn bytes(text: &str, fields: &[Field]) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     for (word, field) in text.split(" . ").zip(fields) {

@@ -2,18 +2,23 @@
 
 use std::net::IpAddr;
 
-use super::{Contents, Facts, Family, allowed, number, to_address, to_node};
+use super::{
+    super::{facts::Facts, family::Family},
+    allowed,
+    contents::Contents,
+    number, to_address, to_node,
+};
 use crate::network::dns::DNS_PORT;
 
-/// Before `dstnat` and `srcnat`, where iptables translates: the first translation counts, and
-/// Services come before the ports that Docker publishes. nft has no names for these places in all
-/// versions, so they are numbers.
+/// Before `dstnat` and `srcnat`, where iptables translates: the first translation wins, and
+/// Services take precedence over the ports that Docker publishes. Not all nft versions have names
+/// for these priorities, so they are numbers.
 const BEFORE_ROUTING: &str = "type nat hook prerouting priority -101";
 const FROM_NODE: &str = "type nat hook output priority -101";
 const AFTER_ROUTING: &str = "type nat hook postrouting priority 99";
 
-/// Before the filter table of iptables, so that callers are refused at once where a firewall would
-/// drop their packets.
+/// Before the iptables filter table, so that clients are rejected immediately where a firewall
+/// would drop their packets.
 const FILTERS: [(&str, &str); 3] = [
     ("filter-input", "type filter hook input priority -1"),
     ("filter-forward", "type filter hook forward priority -1"),
@@ -57,7 +62,7 @@ fn to_this_node(family: Family) -> &'static str {
 fn services(facts: &Facts<IpAddr>) -> Vec<String> {
     let family = facts.family();
     let (ip, to_address) = (family.in_nftables(), to_address(family));
-    // Who is not allowed finds no endpoint, and `refusals` drops the packet.
+    // A client that is not allowed gets no endpoint, and `refusals` drops the packet.
     let guard = |protocol| {
         let (number, set) = (number(protocol), allowed(protocol));
         let caller = format!("{ip} saddr . {ip} daddr . th dport");
@@ -78,7 +83,7 @@ fn node(facts: &Facts<IpAddr>) -> Vec<String> {
     let ip = family.in_nftables();
     let mut rules = vec![];
     if family == Family::Ipv4 {
-        // iptables leads questions for names to the name server, whatever ports pods have.
+        // iptables redirects DNS queries to the name server, regardless of host ports.
         let gateway = facts.pod_cidr.gateway();
         let names = format!("meta l4proto {{ 6, 17 }} th dport {DNS_PORT} accept");
         rules.push(format!("ip daddr {gateway} {names}"));
@@ -108,7 +113,7 @@ fn refusals(family: Family) -> Vec<String> {
     ]
 }
 
-/// The same answers as in iptables ([`Family::refusal`]).
+/// The same reject types as in iptables ([`Family::refusal`]).
 fn refuse(family: Family) -> Vec<String> {
     let answers: &[&str] = match family {
         Family::Ipv4 => &["reject with icmp port-unreachable"],
@@ -123,7 +128,7 @@ fn masquerading(family: Family) -> Vec<String> {
     let ip = family.in_nftables();
     let mut rules = vec![format!("{ip} saddr . {ip} daddr @hairpin masquerade fully-random")];
     if family == Family::Ipv4 {
-        // A pod would send the answer to itself.
+        // A pod would send the reply to itself.
         let from_loopback = "ip saddr 127.0.0.0/8 oifname != \"lo\" masquerade fully-random";
         rules.push(from_loopback.to_owned());
     }

@@ -1,16 +1,16 @@
-//! What the kernel holds, as `nft` lists it.
+//! The kernel's ruleset, as listed by `nft`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use smol_str::SmolStr;
 
 use super::{
-    super::Family,
+    super::family::Family,
     contents::{CLIENTS, Collection, Contents, element, table},
 };
 
-/// The agent's table as `nft -n list ruleset` shows it; empty when there is none. Listings of two
-/// versions of nft may have other words for the same rule.
+/// The agent's table as `nft -n list ruleset` shows it; empty when there is none. Different nft
+/// versions may print the same rule differently.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing {
     /// By kind (`map`, `set`, `chain`) and name.

@@ -1,40 +1,40 @@
-//! Services as maps of nftables.
+//! Services as nftables maps.
 //!
-//! In: the ports of all Services and the host ports of this node's pods. Out: the [`Contents`] of a
-//! table of our own. [`diff`] writes the text that changes one value into another,
-//! [`element_changes`] the same without text where only elements differ, and [`Listing`] is what
-//! the kernel holds. Called by `rules::build` in the mode `nftables`.
+//! In: the ports of all Services and the host ports of this node's pods. Out: the [`Contents`] of
+//! the agent's own table. [`diff`] writes the text that changes one value into another,
+//! [`element_changes`] does the same without text where only elements differ, and [`Listing`] is
+//! the kernel's current state. Called by `rules::build` in `nftables` mode.
 //!
 //! The number of rules does not depend on the number of Services, so a new connection costs the
 //! same for the first and for the last one, and a change sends only its elements. A *front* is an
 //! address, a protocol and a port. Node ports are open on many addresses, so their front has the
 //! address 0.0.0.0 (`::` in the table for IPv6), and the rules look it up with the address masked.
 //!
-//! | map or set | holds |
+//! | map or set | contents |
 //! |---|---|
 //! | `services` | front → the chain that chooses one of its endpoints |
 //! | `endpoints` | address and port of a front, number from 0 → address and port of an endpoint |
-//! | `outsiders` | the same as `services` for callers from outside, under the policy `Local` |
+//! | `outsiders` | the same as `services` for external clients, under the policy `Local` |
 //! | `local-endpoints` | their endpoints |
 //! | `udp-endpoints`, … | the same two for UDP and SCTP |
-//! | `host-ports` | front → the pod with that port of the node |
-//! | `refusals` | front → refuse or drop, after nothing was translated |
+//! | `host-ports` | front → the pod with that host port |
+//! | `refusals` | front → reject or drop, for untranslated packets |
 //! | `guarded` | fronts with source ranges |
 //! | `allowed`, `udp-allowed`, … | each allowed range, with the address and port of its front |
 //! | `hairpin` | this node's endpoints, twice: a pod that reaches itself |
-//! | `clients-…` | the clients that an endpoint keeps (`sessionAffinity: ClientIP`) |
+//! | `clients-…` | the clients pinned to an endpoint (`sessionAffinity: ClientIP`) |
 //!
-//! | chain | does |
+//! | chain | purpose |
 //! |---|---|
-//! | `services`, `node`, `node-ports` | look fronts up |
-//! | `keep-pods-N` | masquerades callers that are not pods, then chooses one of N endpoints |
-//! | `keep-none-N` | masquerades all callers, then the same |
-//! | `keep-all-N` | keeps the address of all callers, and chooses one of N local endpoints |
+//! | `services`, `node`, `node-ports` | look up fronts |
+//! | `keep-pods-N` | masquerades clients that are not pods, then chooses one of N endpoints |
+//! | `keep-none-N` | masquerades all clients, then the same |
+//! | `keep-all-N` | preserves the address of all clients, and chooses one of N local endpoints |
 //! | `node-keep-…`, `udp-keep-…` | the same three for node ports, and for UDP |
-//! | `sticky-…` | the only chains of single Services: those with session affinity |
+//! | `sticky-…` | the only per-Service chains: those with session affinity |
 //!
-//! The iptables chains with the same tasks stay, without Services. Both kinds of rules see each
-//! packet; the numbers of the hooks say which see it first.
+//! The corresponding iptables chains remain, without Services. Both kinds of rules see each packet;
+//! the hook priorities determine which see it first.
 
 mod contents;
 mod elements;
@@ -55,8 +55,11 @@ use smol_str::{SmolStr, format_smolstr};
 
 use self::contents::CLIENTS;
 use super::{
-    Facts, Family, Front, HostPort,
     endpoints::Scope,
+    facts::Facts,
+    family::Family,
+    frontend::Front,
+    host_port::HostPort,
     names::hashed,
     service::{Entrance, Port, Refusal},
 };
@@ -66,8 +69,8 @@ fn collections(family: Family) -> [(&'static str, &'static str, String); 15] {
     let (ip, address) = (family.in_nftables(), address_type(family));
     let front = format!("type {address} . inet_proto . inet_service");
     let verdicts = || format!("{front} : verdict");
-    // nft adds to each rule that reads the map a condition for the protocol of the ports; with `th
-    // dport` as data, nft 1.0.6 refuses all later changes. So keys need no protocol.
+    // nft adds a protocol match to each rule that reads the map, so keys need no protocol. With `th
+    // dport` as data, nft 1.0.6 rejects all later changes.
     let endpoints = |protocol: &str| {
         let target = format!("{ip} daddr . {protocol} dport");
         format!("typeof {target} . numgen random mod 2 : {target}")
@@ -92,8 +95,8 @@ fn collections(family: Family) -> [(&'static str, &'static str, String); 15] {
     ]
 }
 
-/// The set of allowed callers for a protocol. With the protocol in the key of a set of ranges, nft
-/// 1.0.6 swaps the bytes of that one byte, which newer kernels refuse.
+/// The set of allowed clients for a protocol. With the protocol in the key of an interval set, nft
+/// 1.0.6 byte-swaps that single byte, which newer kernels reject.
 fn allowed(protocol: &str) -> &'static str {
     match protocol {
         "udp" => "udp-allowed",
@@ -102,7 +105,7 @@ fn allowed(protocol: &str) -> &'static str {
     }
 }
 
-/// nft's word for the type of an address.
+/// The nft type name of an address.
 fn address_type(family: Family) -> &'static str {
     match family {
         Family::Ipv4 => "ipv4_addr",
@@ -121,7 +124,7 @@ fn to_node(family: Family) -> String {
     format!("{ip} daddr & {any} . meta l4proto . th dport")
 }
 
-/// Asks for masquerading, as in the iptables rules.
+/// Marks a packet for masquerading, as in the iptables rules.
 const MARK: &str = "meta mark set meta mark | 0x4000";
 
 /// The callers whose address the endpoints see.
@@ -155,13 +158,13 @@ fn empty(family: Family) -> Contents {
     table
 }
 
-/// What the ports of Services add to the table.
+/// The table contents for these Service ports.
 pub(super) fn render(facts: &Facts<IpAddr>, ports: &[Port<'_>]) -> Contents {
     let mut table = match facts.family() {
         Family::Ipv4 => EMPTY_IPV4.clone(),
         Family::Ipv6 => EMPTY_IPV6.clone(),
     };
-    // Two Services may want the same external address and port: the first one has it.
+    // Two Services may request the same external address and port: the first one wins.
     let mut taken = BTreeSet::new();
     for port in ports {
         for entrance in port.entrances() {
@@ -174,7 +177,8 @@ pub(super) fn render(facts: &Facts<IpAddr>, ports: &[Port<'_>]) -> Contents {
     table
 }
 
-/// Adds what does not depend on Services: the chains that look fronts up, and the host ports.
+/// Adds the parts that do not depend on Services: the chains that look up fronts, and the host
+/// ports.
 pub(super) fn complete(table: &mut Contents, facts: &Facts<IpAddr>) {
     fixed_chains::put(table, facts);
     for HostPort { port, protocol, address, to, .. } in facts.host_ports() {
@@ -184,7 +188,7 @@ pub(super) fn complete(table: &mut Contents, facts: &Facts<IpAddr>) {
     }
 }
 
-/// What clients find at one address and port of a Service.
+/// Adds the elements for one address and port of a Service.
 fn put_entrance(
     table: &mut Contents,
     facts: &Facts<IpAddr>,
@@ -284,7 +288,7 @@ impl Choice {
         }
     }
 
-    /// Marks the callers whose answer must come through this node.
+    /// Marks the clients whose replies must pass through this node.
     fn mark(self, facts: &Facts<IpAddr>) -> Option<String> {
         match self.keep {
             Keep::All => None,
@@ -372,7 +376,7 @@ fn target(at: SocketAddr) -> String {
     format!("{} . {}", at.ip(), at.port())
 }
 
-/// The ranges that lie in no other one: the kernel refuses elements that overlap.
+/// The ranges that no other range contains: the kernel rejects overlapping elements.
 fn widest(ranges: &[Cidr<IpAddr>]) -> impl Iterator<Item = Cidr<IpAddr>> + '_ {
     let is_widest =
         move |range: &Cidr<IpAddr>| ranges.iter().all(|wide| wide == range || !wide.covers(*range));

@@ -1,5 +1,7 @@
 //! The endpoints that hints prefer for a node.
 
+use std::net::SocketAddr;
+
 use k8s_openapi::api::core::v1::Node;
 use serde_json::json;
 

@@ -206,7 +206,7 @@ fn ipv6_service_has_the_same_chains_with_ipv6_addresses() {
     "#]].assert_eq(&nftables::diff(&table(&[]), &table(&[web])));
 }
 
-/// What one family has must not change the rules of the other.
+/// The addresses of one family must not change the rules of the other.
 #[test]
 fn addresses_of_the_other_family_have_no_effect() {
     let (web, [ipv4, ipv6]) = web();
@@ -217,7 +217,7 @@ fn addresses_of_the_other_family_have_no_effect() {
     for mode in [ProxyMode::Iptables, ProxyMode::Nftables] {
         let both = |facts: &Facts<IpAddr>| build(facts, [&web], [&ipv4, &ipv6]);
         assert_eq!(both(&facts(mode).into()), build(&facts(mode).into(), [&only], [&ipv4]));
-        // A Service of IPv4 alone has no rules of IPv6, even if a slice does.
+        // An IPv4-only Service has no IPv6 rules, even if it has an IPv6 slice.
         let nothing: Program = build(&in_ipv6(facts(mode)), [], []);
         assert_eq!(build(&in_ipv6(facts(mode)), [&only], [&ipv4, &ipv6]), nothing);
     }

@@ -1,4 +1,4 @@
-//! The table of the mode nftables. `agent::net_tests` shows it to the kernel.
+//! The table in nftables mode. `agent::net_tests` loads it into the kernel.
 
 use expect_test::{Expect, expect};
 use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};

@@ -1,4 +1,4 @@
-//! Programs that follow each other. Must not happen: a program depends on the ones before it.
+//! Successive programs. Must not happen: a program depends on the previous ones.
 
 use k8s_openapi::{Metadata, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use model::{Key, Object, Objects};
@@ -47,7 +47,8 @@ fn unchanged_chains_are_reused_between_renders() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
-    /// Services come, change and go, and want the same addresses and ports at times.
+    /// Services are created, updated and deleted, and sometimes request the same addresses and
+    /// ports.
     #[test]
     fn incremental_render_equals_a_fresh_render(
         steps in vec((0..4_u8, 0..7_u8, vec((0..4_u8, any::<bool>()), 0..3), any::<bool>()), 1..24),
