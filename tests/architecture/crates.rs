@@ -116,7 +116,7 @@ fn dependencies(package: &str) -> BTreeSet<String> {
     names.map(|name| name.trim_start_matches("mainstay-").to_owned()).collect()
 }
 
-fn packages() -> BTreeSet<String> {
+pub(super) fn packages() -> BTreeSet<String> {
     let entries = std::fs::read_dir(top().join("crates")).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name != "base2histogram").collect()

@@ -12,6 +12,7 @@ mod crates;
 mod cycles;
 mod docker_client;
 mod docs;
+mod features;
 mod imports;
 
 use std::path::{Path, PathBuf};

@@ -16,7 +16,7 @@ as_root() { if is_root; then "$@"; else sudo -n "$@"; fi; }
 # The packages whose command is missing. `command -v` does not search sbin for every user.
 missing_packages() {
   local pair
-  for pair in git:git cc:gcc pkg-config:pkg-config cmake:cmake mold:mold ip:iproute2 \
+  for pair in git:git cc:gcc pkg-config:pkg-config cmake:cmake ip:iproute2 \
     iptables:iptables nft:nftables conntrack:conntrack dockerd:docker.io sshd:openssh-server \
     ssh-keygen:openssh-client shellcheck:shellcheck; do
     PATH="$PATH:/usr/sbin:/sbin" command -v "${pair%%:*}" >/dev/null || say "${pair#*:}"

@@ -60,12 +60,7 @@ simulator_tests() {
 # Plays the scripts and the seeds, one test after the other, so that their printed times are true.
 simulation() { wait_for_builds && simulator_tests -- --nocapture --test-threads 1 "$@"; }
 
-# Builds the program with the features that tests need: after the step `test` nothing is left to do.
-# `cargo build` has other features, and would compile most packages a second time.
-program() {
-  grep -qs '^integration ' "$scratch/binaries" ||
-    bounded cargo test --locked --quiet --workspace --no-run --test architecture
-}
+program() { bounded cargo build --locked --quiet; }
 
 # Checks that schemas and generated pages of the manual are up to date.
 generated() {
