@@ -42,6 +42,7 @@ mod random;
 mod repository;
 mod rollback;
 mod rollback_checks;
+mod rollback_rule;
 mod script;
 mod servers;
 mod settle;
