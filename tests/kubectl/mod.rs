@@ -20,7 +20,6 @@ mod owners;
 mod proxy;
 mod pushes;
 mod reverts;
-mod rollback_rule;
 mod rollbacks;
 mod rollouts;
 mod runs;

@@ -35,7 +35,7 @@ impl Team {
     }
 
     /// The manifest of the team's `GitSource`, with more fields in its spec.
-    pub(crate) fn source(&self, more: &str) -> String {
+    fn source(&self, more: &str) -> String {
         let url = fs::canonicalize(self.world.work().join("../team.git")).unwrap();
         format!(
             "{TEAM}apiVersion: mainstay.io/v1\nkind: GitSource\nmetadata: {{name: team}}\n\

@@ -28,15 +28,14 @@ pub(crate) fn hold(
     manifests: &Manifests,
     wanted: &[DesiredObject],
     deletes: &[Key],
-    is_overridden: impl Fn(&Key) -> bool,
+    trailers: &[(String, String)],
     now: Timestamp,
 ) -> Option<CommitHold> {
     let mut active = active(view, source, manifests, now);
-    if active.is_empty() {
+    if active.is_empty() || overrides(trailers) {
         return None;
     }
-    let mut changed = changed(view, wanted, deletes);
-    changed.retain(|(key, _)| !is_overridden(key));
+    let changed = changed(view, wanted, deletes);
     active.retain(|_, (spec, _)| changed.iter().any(|(key, file)| concerns(spec, key, file)));
     let (name, (spec, until)) = active.into_iter().max_by_key(|(_, (_, until))| *until)?;
     Some(CommitHold { freeze: name, until_at: until.0, reason: spec.reason })
@@ -83,7 +82,7 @@ pub(crate) fn keeps(
     trailers: &[(String, String)],
     now: Timestamp,
 ) -> Option<CommitHold> {
-    hold(view, unit, &Manifests::default(), &[], held, |_| overrides(trailers), now)
+    hold(view, unit, &Manifests::default(), &[], held, trailers, now)
 }
 
 /// Whether a freeze still blocks a commit that it blocked at revision `judged`: the freeze has not
@@ -117,8 +116,7 @@ pub(crate) fn problems(source: &str, manifests: &Manifests, now: Timestamp) -> V
     freezes.filter_map(problem).collect()
 }
 
-/// Whether the trailers override freezes.
-pub(crate) fn overrides(trailers: &[(String, String)]) -> bool {
+fn overrides(trailers: &[(String, String)]) -> bool {
     let mut found = trailers.iter().filter(|(key, _)| key.eq_ignore_ascii_case(OVERRIDE_TRAILER));
     found.any(|(_, why)| !why.trim().is_empty())
 }

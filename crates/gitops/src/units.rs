@@ -11,7 +11,7 @@ use std::{
 
 use delivery::{
     intake::is_news,
-    trailers, units,
+    units,
     units::{SourceDirectory, Tip},
     unpushed,
     unpushed::PendingPush,
@@ -259,11 +259,6 @@ impl UnitSync {
                 .map(|found| (found, rules, verification))
         };
         let ((tip, folders, at), rules, verification) = tokio::task::spawn_blocking(read).await??;
-        let tip = self.top.in_repository(&view, move |repository| {
-            let trailers = repository.for_source(|source| trailers::of_units(source, &tip))?;
-            Ok::<_, Error>(Tip { trailers, ..tip })
-        });
-        let tip = tip.await??;
         let ids = folders.iter().map(|(name, (id, _))| (name.clone(), *id)).collect();
         let mut shared = self.lock();
         (shared.rules, shared.folders) = (rules, folders);
@@ -349,7 +344,7 @@ impl UnitSync {
         {
             return Ok(());
         }
-        let RebaseOutcome::TipAlone(dropped) = importer.rebase(tip).await? else { return Ok(()) };
+        let RebaseOutcome::TipAlone(first) = importer.rebase(tip).await? else { return Ok(()) };
         let view = self.view();
         let mut candidate =
             importer.build_candidate(tip, &view, clock::now(), ReadPurpose::Changed).await?;
@@ -358,9 +353,7 @@ impl UnitSync {
             return Ok(());
         }
         tracing::info!(event = "commit seen", source = unit.name, commit = %tip);
-        candidate.dropped = dropped;
-        let candidate = importer.without_finished_hooks(&view, candidate).await?;
-        importer.apply_candidate(&view, candidate, Vec::new(), Webhooks::Required).await.map(drop)
+        importer.apply_candidate(&view, candidate, first, Webhooks::Required).await.map(drop)
     }
 }
 

@@ -111,13 +111,13 @@ fn a_workload_that_is_down_comes_first_even_after_a_rejected_commit() {
 fn a_wait_does_not_succeed_while_a_workload_of_a_healthy_commit_is_down() {
     let mut cluster = cluster();
     let commit = CommitName::new(MAIN_SOURCE, &CommitId::parse(FIRST).unwrap());
-    assert_eq!(wait_on(cluster.state.view(), &commit, None).outcome, WaitOutcome::Healthy);
+    assert_eq!(wait_on(cluster.state.view(), &commit, false).outcome, WaitOutcome::Healthy);
     let mut web = cluster.state.view().object(&key("Deployment.apps/shop/web")).unwrap().value();
     (web["status"]["readyReplicas"], web["status"]["availableReplicas"]) = (0.into(), 0.into());
     web["status"]["conditions"][0]["status"] = "False".into();
     cluster.put(&web);
     cluster.pod("web-1", "web-1-2", None, unscheduled_status());
-    let report = wait_on(cluster.state.view(), &commit, None);
+    let report = wait_on(cluster.state.view(), &commit, false);
     assert_eq!(report.outcome, WaitOutcome::Pending);
     assert!(report.message.starts_with("Deployment shop/web is down (0/2)"), "{}", report.message);
 }

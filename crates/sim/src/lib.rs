@@ -42,7 +42,6 @@ mod random;
 mod repository;
 mod rollback;
 mod rollback_checks;
-mod rollback_rule;
 mod script;
 mod servers;
 mod settle;

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use delivery::{
     intake,
-    repository::{FileMerge, GitCommit, Repository, RepositoryError, RepositoryView},
+    repository::{GitCommit, Repository, RepositoryError},
 };
 use model::{CommitId, FileChanges, FileSource, Key};
 use render::{
@@ -26,16 +26,6 @@ pub(super) struct Mirror<'a> {
 }
 
 impl World {
-    /// Runs a function of `delivery` on the repository of a source.
-    pub(super) fn for_source<T>(
-        &mut self,
-        view: &View,
-        source: &str,
-        work: impl FnOnce(&mut RepositoryView<'_>) -> T,
-    ) -> T {
-        work(&mut RepositoryView { git: &mut Mirror { world: self, view, source }, view, source })
-    }
-
     /// Renders the manifests below a directory of a tree.
     pub(super) fn render(&mut self, tree: &Tree, directory: &str) -> (Manifests, Layout) {
         let files = manifests(tree, directory);
@@ -75,26 +65,15 @@ impl Mirror<'_> {
 
 impl Repository for Mirror<'_> {
     fn commit(&mut self, id: &CommitId) -> Result<GitCommit, RepositoryError> {
-        let stored = self.world.repository.get(id);
-        let stored = stored.ok_or_else(|| RepositoryError(format!("no commit {id}")))?;
-        let (subject, body) = stored.message.split_once('\n').unwrap_or((&stored.message, ""));
+        let facts = self.world.repository.facts(self.source, id, self.world.now);
+        let facts = facts.ok_or_else(|| RepositoryError(format!("no commit {id}")))?;
+        let parent = facts.spec.parents.first().and_then(|parent| CommitId::parse(parent));
         Ok(GitCommit {
-            id: id.clone(),
-            parents: stored.parents().cloned().collect(),
-            subject: subject.to_owned(),
-            body: body.to_owned(),
-            trailers: self.world.repository.trailers_of(id),
+            id: facts.commit,
+            parent,
+            subject: facts.spec.subject,
+            trailers: facts.trailers,
         })
-    }
-
-    fn commits_between(
-        &mut self,
-        base: &CommitId,
-        tip: &CommitId,
-        limit: usize,
-    ) -> Result<Option<Vec<GitCommit>>, RepositoryError> {
-        let ids = self.world.repository.between(base, tip);
-        ids.iter().take(limit).map(|id| self.commit(id)).collect::<Result<_, _>>().map(Some)
     }
 
     fn contains(&mut self, later: &CommitId, earlier: &CommitId) -> Result<bool, RepositoryError> {
@@ -118,7 +97,7 @@ impl Repository for Mirror<'_> {
         base: &CommitId,
         ours: &CommitId,
         theirs: &CommitId,
-    ) -> Result<FileMerge, RepositoryError> {
+    ) -> Result<Option<Vec<u8>>, RepositoryError> {
         let lines = |id| {
             let lines =
                 self.tree(id)?.get(path).map(|bytes| bytes.split_inclusive(|b| *b == b'\n'));
@@ -126,14 +105,16 @@ impl Repository for Mirror<'_> {
         };
         let (base, ours, theirs) = (lines(base)?, lines(ours)?, lines(theirs)?);
         if base.len() != ours.len() || base.len() != theirs.len() {
-            return Ok(FileMerge::Conflict);
+            return Ok(None);
         }
-        let (mut content, mut has_conflicts) = (Vec::new(), false);
-        for ((base, ours), theirs) in base.iter().zip(&ours).zip(&theirs) {
-            has_conflicts |= ours != base && theirs != base && theirs != ours;
-            content.extend_from_slice(if ours == base { theirs } else { ours });
-        }
-        Ok(if has_conflicts { FileMerge::Partial(content) } else { FileMerge::Clean(content) })
+        let merged = base.iter().zip(&ours).zip(&theirs).map(|((base, ours), theirs)| {
+            if ours == base {
+                Some(*theirs)
+            } else {
+                (theirs == base || theirs == ours).then_some(*ours)
+            }
+        });
+        Ok(merged.collect::<Option<Vec<_>>>().map(|lines| lines.concat()))
     }
 
     fn scratch(

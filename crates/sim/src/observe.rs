@@ -22,7 +22,6 @@ impl World {
             self.count_state(change);
         }
         self.examine_claims(before, after, &changes);
-        self.note_data_runs(&changes);
         if self.story.is_muted {
             return;
         }

@@ -40,10 +40,6 @@ pub(super) struct World {
     pub(super) repository: Repository,
     /// The UIDs of the PVCs whose deletion a user has approved.
     pub(super) approved_claims: BTreeSet<String>,
-    /// The pods with PVCs that have run in this cluster.
-    pub(super) data_runs: BTreeSet<super::rollback_rule::DataRun>,
-    /// The revision at which each commit was last applied, by its name.
-    pub(super) admitted: BTreeMap<String, model::Revision>,
     pub(super) rendered: BTreeMap<(String, Arc<[u8]>), Arc<FileResult>>,
     pub(super) nodes: BTreeMap<NodeName, Node>,
     pub(super) behaviour: Behaviour,
@@ -110,8 +106,6 @@ impl World {
             leading: None,
             repository: Repository::new(planted),
             approved_claims: BTreeSet::new(),
-            data_runs: BTreeSet::new(),
-            admitted: BTreeMap::new(),
             rendered: BTreeMap::new(),
             nodes: BTreeMap::new(),
             behaviour: Behaviour::default(),
