@@ -24,8 +24,7 @@ fn check(files: &[(&str, &str)], expected: Expect) {
     expected.assert_eq(&text);
 }
 
-/// What must not happen: a base that is rendered by itself, or a directory that is silently left
-/// out.
+/// A base is never rendered as a root, and no directory is silently skipped.
 #[test]
 fn only_kustomizations_not_included_by_others_are_rendered_as_roots() {
     let roots = |files: &[(&str, &str)]| {
