@@ -153,7 +153,7 @@ async fn pods_reach_pods_and_services_on_other_nodes() {
             }
         };
         let in_use = ensure(&docker, &netns, &other).await.unwrap_err().to_string();
-        assert!(in_use.contains("10.245.0.0/24 and 1 pods"), "{in_use}");
+        assert!(in_use.contains("10.245.0.0/24 and is in use by 1 pods"), "{in_use}");
         serve(&pod, name, 8080);
         pods.push(pod);
         proxies.push(Proxy::start(config(&cluster, number)));

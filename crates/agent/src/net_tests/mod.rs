@@ -453,9 +453,9 @@ async fn host_sysctls_are_set_and_reported() {
     expect![[r#"
         set /proc/sys/net/ipv4/ip_forward to 1, so that pods reach other nodes
         set /proc/sys/net/ipv4/conf/all/route_localnet to 1, so that node ports answer on 127.0.0.1
-        switched iptables on for podbr0, so that services answer pods of the same node
-        switched hairpin on for p1 of podbr0, so that a pod reaches itself through its service
-        switched hairpin on for p2 of podbr0, so that a pod reaches itself through its service"#]]
+        enabled iptables for podbr0 so that Services work between pods on the same node
+        enabled hairpin mode for p1 on podbr0 so that a pod can reach itself through its Service
+        enabled hairpin mode for p2 on podbr0 so that a pod can reach itself through its Service"#]]
     .assert_eq(&checked.changed.join("\n"));
     let again = network::ensure_host(&lab.netns("node"), &network()).await.unwrap();
     assert_eq!(again, network::HostCheck::default());
