@@ -451,8 +451,8 @@ async fn host_sysctls_are_set_and_reported() {
     let checked = network::ensure_host(&lab.netns("node"), &network()).await.unwrap();
     assert_eq!(checked.problems, Vec::<String>::new());
     expect![[r#"
-        set /proc/sys/net/ipv4/ip_forward to 1, so that pods reach other nodes
-        set /proc/sys/net/ipv4/conf/all/route_localnet to 1, so that node ports answer on 127.0.0.1
+        set /proc/sys/net/ipv4/ip_forward to 1, so that pods can reach other nodes
+        set /proc/sys/net/ipv4/conf/all/route_localnet to 1, so that node ports are reachable on 127.0.0.1
         enabled iptables for podbr0 so that Services work between pods on the same node
         enabled hairpin mode for p1 on podbr0 so that a pod can reach itself through its Service
         enabled hairpin mode for p2 on podbr0 so that a pod can reach itself through its Service"#]]
