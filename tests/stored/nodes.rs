@@ -230,8 +230,9 @@ fn an_upgraded_cluster_keeps_the_data_of_its_volumes() {
     });
     holds_what_it_held(&w.path(""), list);
 
-    let is_db = |container: &Container| container.pod == "default/db-0" && container.name == "db";
-    let db = until("the database has a container", || w.containers(1).into_iter().find(is_db));
+    // A container that has not started yet may be replaced.
+    let is_db = |one: &Container| one.pod == "default/db-0" && one.name == "db" && one.running;
+    let db = until("the database runs", || w.containers(1).into_iter().find(is_db));
     let format = r#"{{range .Mounts}}{{if eq .Destination "/data"}}{{.Source}}{{end}}{{end}}"#;
     let volume = run(w.harness(&["docker", "1", "inspect", "-f", format, &db.id]));
     let row = run(w.inside(1, &["cat", &format!("{}/row", volume.trim())]));
