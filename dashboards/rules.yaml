@@ -43,6 +43,12 @@ groups:
         annotations:
           summary: "Source {{ $labels.source }} has applied commits that are not pushed to its branch"
           description: "A cluster rebuilt from the repository would be missing these commits. `mainstay status` shows why they are not pushed."
+      - alert: MainstayRollbackBlocked
+        expr: max by (source, commit, object) (mainstay_rollback_blocked) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The rollout of {{ $labels.commit }} failed, and {{ or $labels.object \"an invalid revert\" }} prevents an automatic rollback"
+          description: "`mainstay rollback --failed {{ $labels.commit }} --source {{ $labels.source }}` reverts the commits at fault; add --dry-run to see the risks. If the revert has a conflict or is invalid, `mainstay status` shows the Git command."
       - alert: MainstayNoLeader
         expr: sum(mainstay_raft_leader) == 0
         for: 30s

@@ -20,6 +20,7 @@ mod owners;
 mod proxy;
 mod pushes;
 mod reverts;
+mod rollback_rule;
 mod rollbacks;
 mod rollouts;
 mod runs;

@@ -82,7 +82,10 @@ fn a_large_revert_is_applied_in_parts() {
     world.pushes("bad.yaml", "");
     wait();
     write_maps("b");
-    world.pushes("bad.yaml", &BAD.replace("Seconds: 20", "Seconds: 1"));
+    let maps =
+        Vec::from_iter((1..=12).map(|n| json!({ "configMapRef": { "name": format!("c{n}") } })));
+    let bad = BAD.replace("image: none", &format!("image: none, envFrom: {}", json!(maps)));
+    world.pushes("bad.yaml", &bad.replace("Seconds: 20", "Seconds: 1"));
     world.until("it is reverted", || {
         world.git(&["log", "--format=%B"]).contains("Mainstay-Reverts")
     });

@@ -5,7 +5,7 @@ use std::fs;
 use super::world::{World, git, kubectls};
 
 /// A Deployment in `default`. No node exists, so it is only ready without replicas.
-fn deployment(name: &str, replicas: u32, image: &str) -> String {
+pub(super) fn deployment(name: &str, replicas: u32, image: &str) -> String {
     format!(
         "apiVersion: apps/v1
 kind: Deployment
@@ -39,26 +39,26 @@ spec: {template: {spec: {restartPolicy: Never, containers: [{name: main, image: 
 ";
 
 impl World {
-    fn tip(&self) -> String {
+    pub(super) fn tip(&self) -> String {
         self.git(&["rev-parse", "main"]).trim().to_owned()
     }
 
     /// Runs mainstay; returns whether it succeeded, and all its output.
-    fn run(&self, args: &[&str]) -> (bool, String) {
+    pub(super) fn run(&self, args: &[&str]) -> (bool, String) {
         let output = self.asks(args);
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         (output.status.success(), text)
     }
 
     /// Waits for the rollout of a commit; returns whether it succeeded.
-    fn rollout(&self, commit: &str) -> bool {
+    pub(super) fn rollout(&self, commit: &str) -> bool {
         let (is_complete, text) =
             self.run(&["wait", "--rollout", "--commit", commit, "--timeout", "100s"]);
         assert!(!text.contains("within"), "{text}");
         is_complete
     }
 
-    fn rolls_out(&self, path: &str, text: &str) -> String {
+    pub(super) fn rolls_out(&self, path: &str, text: &str) -> String {
         self.pushes(path, text);
         let commit = self.tip();
         assert!(self.rollout(&commit), "{path}");
@@ -71,13 +71,13 @@ impl World {
         git(&self.work(), &["push", "-q", "../repo.git", "HEAD:main"]);
     }
 
-    fn field(&self, at: usize, object: &str, path: &str) -> String {
+    pub(super) fn field(&self, at: usize, object: &str, path: &str) -> String {
         self.kubectl(at, "kubectl", &["get", object, "-o", &format!("jsonpath={{{path}}}")])
             .unwrap_or_default()
     }
 }
 
-const IMAGE: &str = ".spec.template.spec.containers[0].image";
+pub(super) const IMAGE: &str = ".spec.template.spec.containers[0].image";
 
 #[test]
 fn rollback_previews_its_target_and_reports_a_no_op() {
@@ -288,7 +288,8 @@ fn an_approval_of_other_changes_does_not_cover_a_refused_deletion() {
     fs::write(world.work().join("all.yaml"), deployment("web", 0, "web:2")).unwrap();
     world.pushes_approved("Update web");
     let (is_ok, text) = world.run(&["wait", "--commit", &world.tip(), "--timeout", "100s"]);
-    assert!(!is_ok && text.contains(&format!("{} was rejected", &careless[..7])), "{text}");
+    assert!(!is_ok && text.contains("deletes PersistentVolumeClaim default/orders"), "{text}");
+    assert!(world.run(&["status"]).1.contains("covers only the deletions of its own commit"));
     assert_eq!(world.field(0, "pvc/orders", ".metadata.name"), "orders");
     let (is_ok, text) = world.run(&["approve", "--reason", "the orders are archived"]);
     assert!(is_ok, "{text}");

@@ -35,7 +35,7 @@ impl Team {
     }
 
     /// The manifest of the team's `GitSource`, with more fields in its spec.
-    fn source(&self, more: &str) -> String {
+    pub(crate) fn source(&self, more: &str) -> String {
         let url = fs::canonicalize(self.world.work().join("../team.git")).unwrap();
         format!(
             "{TEAM}apiVersion: mainstay.io/v1\nkind: GitSource\nmetadata: {{name: team}}\n\
@@ -238,6 +238,11 @@ pub(crate) fn stuck(namespace: &str) -> String {
     )
 }
 
+/// As [`stuck`] in the namespace `team`, configured by a ConfigMap.
+fn stuck_with(map: &str) -> String {
+    stuck("team").replace("none", &format!("none, envFrom: [{{configMapRef: {{name: {map}}}}}]"))
+}
+
 impl Team {
     pub(crate) fn git(&self, args: &[&str]) -> String {
         git(&self.world.work().join("../team.git"), args)
@@ -278,7 +283,7 @@ fn failed_team_rollout_is_rolled_back_and_reverted_exactly_once() {
 
     // The repository is unreachable, and the leader dies: the cluster still returns to the good
     // commit.
-    let bad = team.pushes("one.yaml", &(map("one", "team", "second") + &stuck("team")));
+    let bad = team.pushes("one.yaml", &(map("one", "team", "second") + &stuck_with("one")));
     team.is("one", "second");
     team.hide(true);
     let leader = team.world.leader();
@@ -308,7 +313,7 @@ fn failed_team_rollout_is_rolled_back_and_reverted_exactly_once() {
     // The content of the failed commit is rejected also in other files; no trailer in the message
     // allows it.
     team.pulls();
-    team.pushes("two.yaml", &stuck("team"));
+    team.pushes("two.yaml", &stuck_with("one"));
     team.pushes("one.yaml", &map("one", "team", "second"));
     team.says("whose rollout failed");
     assert_eq!(team.value("one"), "first");
@@ -337,7 +342,7 @@ fn failed_rollout_from_a_tag_is_rolled_back_with_a_revert_on_a_side_branch() {
     team.world.pushes("team.yaml", &source);
     let value = || team.get(0, &["cm", "one", "-n", "team", "-o", "jsonpath={.data.a}"]);
     team.world.until("the first runs", || value() == "first");
-    let bad = team.pushes("one.yaml", &(map("one", "team", "second") + &stuck("team")));
+    let bad = team.pushes("one.yaml", &(map("one", "team", "second") + &stuck_with("one")));
     releases();
     let branch = format!("mainstay/revert/team.{bad}");
     let status_text = || team.get(0, &["gitsource", "team", "-o", "jsonpath={.status}"]);
@@ -351,14 +356,15 @@ fn failed_rollout_from_a_tag_is_rolled_back_with_a_revert_on_a_side_branch() {
     // With `onFailure: hold` nothing is pushed.
     let hold = team.source(", reference: {tag: v1}, deadlineSeconds: 5, onFailure: hold");
     team.world.pushes("team.yaml", &hold);
-    let third = team.pushes("one.yaml", &(map("one", "team", "third") + &stuck("team")));
+    let third = team.pushes("one.yaml", &(map("one", "team", "third") + &stuck_with("one")));
     releases();
-    let advice = format!("revert {} or push a fix", &third[..7]);
+    let advice =
+        format!("`mainstay rollback --source team`, revert {}, or push a fix", &third[..7]);
     team.world.until("it is held", || status_text().contains(&advice));
-    // The earlier commit added the failed workload; this one changed only the ConfigMap.
+    // The earlier commit added the failed workload; this one changed its configuration.
     let workloads = || team.get(0, &["deploy", "-n", "team", "-o", "name"]);
     team.world.until("the failed workload is removed", || workloads().is_empty());
-    assert_eq!(value(), "third");
+    assert_eq!(value(), "first");
     let branches = team.git(&["for-each-ref", "--format=%(refname)", "refs/heads/mainstay/revert"]);
     assert!(!branches.contains(&third), "{branches}");
 }
@@ -401,8 +407,11 @@ fn source_syncs_after_its_dependencies() {
     let value = |name: &str| team.get(0, &["cm", name, "-n", "team", "-o", "jsonpath={.data.a}"]);
     team.world.until("both run", || value("of-first") == "one" && value("of-second") == "one");
 
-    fs::write(checkout.join("first/map.yaml"), map("of-first", "team", "two") + &stuck("team"))
-        .unwrap();
+    fs::write(
+        checkout.join("first/map.yaml"),
+        map("of-first", "team", "two") + &stuck_with("of-first"),
+    )
+    .unwrap();
     let bad = team.pushes("second/map.yaml", &map("of-second", "team", "two"));
     let status_text =
         || team.get(0, &["gitsource", "second", "-o", "jsonpath={.status.conditions}"]);

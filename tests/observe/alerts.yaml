@@ -98,6 +98,20 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="MainstayCommitsNotPushed",alertstate="firing",severity="warning",source="main"}'
             value: 1
+  - name: MainstayRollbackBlocked
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_rollback_blocked{source="shop",commit="1a2b3c4",object="Job.batch/shop/seed"}', values: _x4 1x5 }
+    promql_expr_test:
+      - { eval_time: 3m, expr: 'ALERTS{alertname="MainstayRollbackBlocked"}' }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: MainstayRollbackBlocked
+        exp_alerts:
+          - exp_labels: { severity: critical, source: shop, commit: 1a2b3c4, object: Job.batch/shop/seed }
+            exp_annotations:
+              summary: The rollout of 1a2b3c4 failed, and Job.batch/shop/seed prevents an automatic rollback
+              description: "`mainstay rollback --failed 1a2b3c4 --source shop` reverts the commits at fault; add --dry-run to see the risks. If the revert has a conflict or is invalid, `mainstay status` shows the Git command."
   - name: MainstayNoLeader
     interval: 1m
     input_series:

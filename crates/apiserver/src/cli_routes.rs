@@ -188,17 +188,13 @@ async fn wait(
 ) -> Result<Json<WaitReport>, Failure> {
     let commit = CommitName::new(&query.source, &full_id(&commit)?);
     is_followed(&api.view(), &query.source)?;
+    let report = if query.rollout { report::wait_on_rollout } else { report::wait_on };
     let mut last = WaitReport::default();
     let waiting = async {
         let mut views = api.backend.views();
         loop {
             let view = views.borrow_and_update().clone();
-            last = if query.rollout {
-                let carrier = admitted_with(&api, &view, &commit).await;
-                report::wait_on_rollout(&view, &commit, carrier.as_ref())
-            } else {
-                report::wait_on(&view, &commit, follows(&api, &view, &commit).await)
-            };
+            last = report(&view, &commit, admitted_with(&api, &view, &commit).await.as_ref());
             if last.outcome != WaitOutcome::Pending || views.changed().await.is_err() {
                 return;
             }
@@ -209,20 +205,10 @@ async fn wait(
     // once.
     let over = tokio::time::timeout(limit, waiting).await.is_err();
     tracing::debug!(%commit, over, outcome = ?last.outcome, "wait answered");
-    if last.commit.is_empty() && query.rollout {
-        last = report::wait_on_rollout(&api.view(), &commit, None);
-    } else if last.commit.is_empty() {
-        last = report::wait_on(&api.view(), &commit, false);
+    if last.commit.is_empty() {
+        last = report(&api.view(), &commit, None);
     }
     Ok(Json(last))
-}
-
-/// Whether the source's head contains a commit that has no `Commit` object. Git is only queried in
-/// that case.
-async fn follows(api: &Api, view: &View, commit: &CommitName) -> bool {
-    let Some(head) = view.head_of(&commit.source) else { return false };
-    let head = CommitName::new(&commit.source, &head.commit);
-    view.commit(commit).is_none() && api.backend.contains(head, commit.id.clone()).await
 }
 
 /// The commit that brought `commit` into the cluster if it was not applied on its own: the oldest
@@ -323,6 +309,8 @@ async fn diff(
 
 #[derive(Deserialize)]
 struct RollbackQuery {
+    source: Option<String>,
+    failed: Option<String>,
     revision: Option<String>,
     head: Option<String>,
 }
@@ -332,10 +320,14 @@ async fn rollback(
     State(api): State<Api>,
     Extension(peer): Extension<Peer>,
     method: Method,
-    Query(RollbackQuery { revision, head }): Query<RollbackQuery>,
+    Query(RollbackQuery { source, failed, revision, head }): Query<RollbackQuery>,
 ) -> Result<Json<RollbackReport>, Failure> {
     let dry_run = method != Method::POST;
-    let request = RollbackRequest { revision, head, dry_run, user: peer.user };
+    source.iter().try_for_each(|source| is_followed(&api.view(), source))?;
+    if failed.is_some() && revision.is_some() {
+        return Err(Failure::bad_request("set either `failed` or `revision`, not both"));
+    }
+    let request = RollbackRequest { source, failed, revision, head, dry_run, user: peer.user };
     api.backend.rollback(request).await.map(Json)
 }
 
@@ -355,6 +347,8 @@ async fn promote(
 
 #[derive(Deserialize)]
 struct ApproveQuery {
+    #[serde(default = "main_source")]
+    source: String,
     revision: String,
     reason: String,
 }
@@ -370,8 +364,10 @@ async fn approve(
             "an approval requires a reason: set `reason` to explain why the commit may be applied",
         ));
     }
-    let commit = api.backend.approve(full_id(&query.revision)?, reason, peer).await?;
-    Ok(Json(RollbackReport { commit: commit.to_string(), ..RollbackReport::default() }))
+    is_followed(&api.view(), &query.source)?;
+    let approved = CommitName::new(&query.source, &full_id(&query.revision)?);
+    let commit = api.backend.approve(approved, reason, peer).await?.to_string();
+    Ok(Json(RollbackReport { commit, source: Some(query.source), ..RollbackReport::default() }))
 }
 
 async fn tree(State(api): State<Api>) -> Json<TreeReport> {

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use k8s_openapi::api::core::v1::{Node, Service};
-use model::{Key, NodeName, Object};
+use model::{CommitName, Key, NodeName, Object, Timestamp};
 use serde_json::{Value, json};
 use state::{ClusterConfig, Command, DesiredObject, Expect, Op, Part, View};
 
@@ -12,6 +12,9 @@ use crate::{
     cluster::{roster, server_node},
     survivors::Patience,
 };
+
+/// Maximum number of healthy commits that are recalled: they are stored in the status of a commit.
+const HEADS_MAX: usize = 1000;
 
 /// The address and the node ports of a Service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +30,15 @@ pub struct PreviousCluster {
     /// The addresses of Services, by key.
     services: BTreeMap<Key, Address>,
     nodes: BTreeMap<NodeName, PreviousNode>,
+    /// The commit of each source that was applied last.
+    heads: BTreeMap<String, PreviousHead>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct PreviousHead {
+    admitted_at: Timestamp,
+    name: String,
+    was_healthy: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +67,20 @@ impl PreviousCluster {
     pub fn put_node(&mut self, name: &str, pod_range: &str, was_ready: bool) {
         let node = PreviousNode { pod_range: pod_range.to_owned(), was_ready };
         self.nodes.insert(NodeName::new(name), node);
+    }
+
+    /// Adds a commit that the previous cluster applied.
+    pub fn put_commit(&mut self, name: &CommitName, admitted_at: Timestamp, was_healthy: bool) {
+        let head = PreviousHead { admitted_at, name: name.to_string(), was_healthy };
+        if self.heads.get(name.source.as_str()).is_none_or(|known| *known < head) {
+            self.heads.insert(name.source.to_string(), head);
+        }
+    }
+
+    /// The names of the last applied commits of all sources, if they were ever healthy.
+    pub fn healthy_heads(&self) -> Vec<String> {
+        let healthy = self.heads.values().filter(|head| head.was_healthy);
+        healthy.map(|head| head.name.clone()).take(HEADS_MAX).collect()
     }
 
     /// The numbers of Services and nodes.

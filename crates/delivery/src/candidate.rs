@@ -7,8 +7,8 @@ use k8s_openapi::{
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
 use kinds::{
-    Commit, CommitHold, CommitPurpose, CommitSpec, CommitStatus, CommitTally, Hook, OnFailure,
-    UnpushedCommits,
+    Commit, CommitHold, CommitPurpose, CommitSpec, CommitStatus, CommitTally, DroppedCommit, Hook,
+    OnFailure, UnpushedCommits,
 };
 use model::{CommitId, CommitName, Key, Object, ObjectError, Problem, Timestamp};
 use state::{DesiredObject, Origin, View};
@@ -20,10 +20,25 @@ pub struct Facts {
     pub commit: CommitId,
     /// Author, time and message of the commit.
     pub spec: CommitSpec,
-    /// The trailers of the commit's message, in order.
+    /// The trailers that apply to all changes since the applied commit, in order.
     pub trailers: Vec<(String, String)>,
+    /// What applies to only some of the commits since the applied one.
+    pub per_commit: PerCommit,
     /// When the commit was first seen at the remote.
     pub seen_at: Timestamp,
+}
+
+/// What the single commits say that are applied together with their tip.
+#[derive(Clone, Debug, Default)]
+pub struct PerCommit {
+    /// The settings of each commit, if they differ.
+    pub settings: Vec<Vec<(String, String)>>,
+    /// If only some commits approve deletions: the objects that they delete or scale.
+    pub approved: Option<BTreeSet<Key>>,
+    /// If only some commits override freezes: the objects that they change.
+    pub unfrozen: Option<BTreeSet<Key>>,
+    /// The ids of the commits that they revert.
+    pub reverts: Vec<String>,
 }
 
 /// A commit as it was read and rendered.
@@ -68,6 +83,12 @@ pub struct Candidate {
     pub retried_content: String,
     /// The commits up to this one that are not on the branch.
     pub unpushed: Option<UnpushedCommits>,
+    /// The unpushed commits that are dropped if this commit is accepted.
+    pub dropped: Vec<DroppedCommit>,
+    /// The ids of the commits that this commit reverts, or the commits applied with it.
+    pub reverts: Vec<String>,
+    /// For the first commit of a rebuilt cluster: the healthy heads of the previous cluster.
+    pub previously_healthy: Vec<String>,
 }
 
 impl Candidate {
@@ -109,6 +130,7 @@ pub(crate) fn status_of(view: &View, candidate: &Candidate) -> CommitStatus {
         warnings: candidate.warnings.clone(),
         deadline_seconds: candidate.deadline_seconds,
         on_failure: candidate.on_failure,
+        previously_healthy: candidate.previously_healthy.clone(),
         ..CommitStatus::default()
     }
 }

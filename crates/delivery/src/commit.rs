@@ -18,12 +18,12 @@ use model::{CommitId, CommitName, GroupKind, Key, Object, Timestamp};
 use state::{Change, Command, Head, OutboxItem, View};
 
 use crate::{
-    commit_conditions, commit_timings, failure,
+    blocked, commit_conditions, commit_timings, failure,
     failure::{PROBLEMS_MAX, RevertOutcome},
-    health::health_summary,
+    health::{health_summary, is_current},
     key_of, rollout, rollout_status,
     rollout_status::{Unready, with_more},
-    unpushed,
+    stopped, unpushed,
 };
 
 /// Seconds for which a workload may be unavailable before the applied commit counts as degraded. A
@@ -112,7 +112,7 @@ fn plan_source(
     let (mut commands, mut has_rollouts) = (Vec::new(), false);
     for (name, _, Commit { status, .. }) in view.commits_of(source) {
         has_rollouts |= rollout::is_open(status) || rollout::awaits_rollback(status);
-        if name == *running || rollout::is_open(status) {
+        if name == *running || rollout::is_open(status) || status.pending_rollback().is_some() {
             judged.insert(name.id, status.clone());
         } else if follows_head(&name, status, pending) {
             commands.extend(follow_revert(view, &name, status, head));
@@ -123,13 +123,24 @@ fn plan_source(
         let membership = has_rollouts.then(|| rollout::membership(view, source, &waiting.key));
         Unready { membership: membership.flatten(), waiting }
     });
-    let unready: Vec<Unready> = unready.collect();
+    let mut unfinished: Vec<Unready> = unready.collect();
+    let unready_count = unfinished.len();
+    if has_rollouts {
+        let stopped = stopped::all(view, source).into_iter().filter(|key| is_current(view, key));
+        unfinished.extend(stopped.map(|key| Unready {
+            membership: rollout::membership(view, source, &key),
+            waiting: stopped::waiting(view, key),
+        }));
+    }
+    // A workload that is scaled to zero is healthy, although its rollout has not finished.
+    let unready = &unfinished[..unready_count];
     let mut wake_at = Vec::new();
     for (id, status) in &mut judged {
         let name = CommitName::new(source, id);
         if rollout::is_open(status) {
-            wake_at.extend(rollout_status::update(view, &name, status, &unready, inputs));
+            wake_at.extend(rollout_status::update(view, &name, status, &unfinished, inputs));
         }
+        blocked::update(view, &name, status);
         // A rejected commit, and one that is rolled back, keeps its state.
         if name != *running {
             supersede(status, &head.commit);
@@ -137,7 +148,7 @@ fn plan_source(
             if status.timings.failed_at.is_none() {
                 commit_timings::note(view, &name, &mut status.timings, inputs.now);
             }
-            wake_at.extend(update_health(id, head, status, &unready, health.count, inputs));
+            wake_at.extend(update_health(id, head, status, unready, health.count, inputs));
         }
     }
     share_failures(view, source, &mut judged);
@@ -293,7 +304,10 @@ fn forget(view: &View, head: &CommitName, batch: &mut Batch) {
     }
     let pending = unpushed::of(view, &head.source);
     let is_needed = |name: &CommitName, status: &CommitStatus| {
-        name == head || rollout::is_open(status) || follows_head(name, status, pending)
+        name == head
+            || rollout::is_open(status)
+            || status.pending_rollback().is_some()
+            || follows_head(name, status, pending)
     };
     let old = commits().filter(|(name, _, commit)| !is_needed(name, &commit.status));
     let mut old: Vec<&Object> = old.map(|(_, object, _)| object).collect();

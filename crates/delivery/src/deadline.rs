@@ -30,8 +30,18 @@ pub(crate) fn of<'a>(
     Ok(longest.or(source.deadline_seconds))
 }
 
+/// The deadline of commits that are applied together: the longest of their own deadlines. A commit
+/// without one has the `usual` deadline.
+pub(crate) fn longest(
+    usual: Option<i64>,
+    commits: impl Iterator<Item = Option<i64>>,
+) -> Option<i64> {
+    let default = Timing::default().commit_deadline_seconds;
+    commits.map(|own| own.or(usual)).max_by_key(|own| own.unwrap_or(default)).unwrap_or(usual)
+}
+
 /// The deadline in the last trailer with this name.
-fn of_trailers(trailers: &[(String, String)]) -> Result<Option<i64>, Problem> {
+pub(crate) fn of_trailers(trailers: &[(String, String)]) -> Result<Option<i64>, Problem> {
     let mut found = trailers.iter().rev().filter(|(k, _)| k.eq_ignore_ascii_case(TRAILER));
     let Some((_, text)) = found.next() else { return Ok(None) };
     seconds(text).map(Some).ok_or_else(|| Problem {

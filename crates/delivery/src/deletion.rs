@@ -156,8 +156,10 @@ pub(crate) struct Removal<'a> {
     pub(crate) trailers: &'a [(String, String)],
     /// The limits of the source.
     pub(crate) spec: &'a PruneSpec,
-    /// Whether objects that may hold data is retained unless their deletion is approved.
-    pub(crate) retains_data: bool,
+    /// The objects whose deletion one of several new commits approves.
+    pub(crate) approved: &'a BTreeSet<Key>,
+    /// The objects that a rollback keeps in the cluster.
+    pub(crate) retained: BTreeSet<Key>,
     /// Whether any share of the source's objects may be deleted.
     pub(crate) is_unlimited: bool,
 }
@@ -177,11 +179,8 @@ pub(crate) fn prune(view: &View, removal: Removal<'_>) -> Pruning {
     if keys.is_empty() || spec.disabled {
         return pruning;
     }
-    if removal.retains_data && render::approval(trailers).is_err() {
-        let retained = retained(view, &keys);
-        pruning.retained = keys.extract_if(.., |key| retained.contains(key)).collect();
-        pruning.left.extend(pruning.retained.iter().cloned());
-    }
+    pruning.retained = keys.extract_if(.., |key| removal.retained.contains(key)).collect();
+    pruning.left.extend(pruning.retained.iter().cloned());
     let Consequences { with_data, problems } = consequences(view, &keys);
     pruning.problems = problems;
     for (key, contents) in with_data.iter().filter(|(key, _)| !kinds::is_workload(key)) {
@@ -192,7 +191,13 @@ pub(crate) fn prune(view: &View, removal: Removal<'_>) -> Pruning {
     let share = if removal.is_unlimited { Some(100) } else { spec.share_percent_max };
     let share_percent_max = share.map_or(usual.share_percent_max, |share| share as usize);
     let options = PruneOptions { share_percent_max, ..usual };
-    match render::prune_guard(Deletions { keys, with_data }, owned, remaining, trailers, options) {
+    let guard = |keys: Vec<Key>, trailers: &[(String, String)]| {
+        let deletions = Deletions { keys, with_data: with_data.clone() };
+        render::prune_guard(deletions, owned, remaining, trailers, options)
+    };
+    let unapproved = keys.iter().filter(|key| !removal.approved.contains(key)).cloned().collect();
+    let approving = [trailers, &[(render::TRAILER.to_owned(), "yes".to_owned())]].concat();
+    match guard(unapproved, trailers).and_then(|_| guard(keys, &approving)) {
         Ok(deletes) => pruning.deletes = deletes,
         Err(problem) => pruning.problems.push(problem),
     }

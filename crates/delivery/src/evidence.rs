@@ -20,7 +20,9 @@ const PODS_MAX: usize = 2;
 pub(crate) fn evidence(view: &View, failed: &[(&Key, &Problem)]) -> Vec<String> {
     let mut lines: Vec<String> = failed.iter().map(|(_, problem)| problem.to_string()).collect();
     for object in failed.iter().filter_map(|(key, _)| view.object(key)) {
-        for pod in newest_pods(view, object).into_iter().take(PODS_MAX) {
+        // The pods of the earlier version did not cause the failure.
+        let newest = Some(crate::health::version(view, object)).filter(|pods| !pods.is_empty());
+        for pod in newest.unwrap_or_else(|| newest_pods(view, object)).into_iter().take(PODS_MAX) {
             lines.extend(endings(pod));
             lines.extend(warnings(view, pod));
         }

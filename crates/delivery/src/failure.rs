@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use controller_core::batch::Batch;
 use kinds::{
-    Commit, CommitChanges, CommitFailure, CommitStatus, GitSource, OnFailure, RevertState,
-    RolloutState, UnpushedCommits,
+    BlockedRollback, Commit, CommitChanges, CommitFailure, CommitStatus, GitSource, OnFailure,
+    RevertState, RolloutState, UnpushedCommits,
 };
 use model::{CommitId, CommitName, Key, Object, Problem, Timestamp, fnv1a, fnv1a_from};
 use render::Manifests;
@@ -69,7 +69,9 @@ impl<'a> FailedWorkload<'a> {
         let can_be_undone = |id: &CommitId| {
             let Some(commit) = view.commit_of(&name.source, id) else { return false };
             let Some(rollout) = &commit.status.rollout else { return false };
-            let stayed = rollout.state == RolloutState::Failed && commit.status.failure.is_none();
+            let stayed = rollout.state == RolloutState::Failed
+                && commit.status.failure.is_none()
+                && rollout.blocked.is_none();
             let base = rollout.base.as_deref().and_then(CommitId::parse);
             // An empty tree deletes nothing, so a source cannot return to one.
             let is_empty = |base: &Commit| {
@@ -85,8 +87,23 @@ impl<'a> FailedWorkload<'a> {
 
 /// The failure policy of a commit: from its trailer, or else from its source.
 pub(crate) fn policy(view: &View, name: &CommitName, status: &CommitStatus) -> OnFailure {
-    let of_source = || view.get::<GitSource>("", &name.source)?.spec.on_failure;
-    status.on_failure.or_else(of_source).unwrap_or(OnFailure::Revert)
+    status.on_failure.unwrap_or_else(|| policy_of_source(view, &name.source))
+}
+
+/// The failure policy for commits without a trailer.
+pub(crate) fn policy_of_source(view: &View, source: &str) -> OnFailure {
+    view.get::<GitSource>("", source).and_then(|source| source.spec.on_failure).unwrap_or_default()
+}
+
+/// The least cautious policy of commits that are applied together, if it is not that of their
+/// source. The rollback then follows the policies of those that turn out to be at fault.
+pub(crate) fn least_cautious(
+    of_source: OnFailure,
+    commits: impl Iterator<Item = Option<OnFailure>>,
+) -> Option<OnFailure> {
+    let policies: Vec<OnFailure> = commits.map(|own| own.unwrap_or(of_source)).collect();
+    let mut all = [OnFailure::Revert, OnFailure::Hold, OnFailure::Ignore].into_iter();
+    all.find(|policy| policies.contains(policy)).filter(|policy| *policy != of_source)
 }
 
 /// The warning that a failed commit is not rolled back.
@@ -296,9 +313,19 @@ pub fn overtaken(view: &View, bad: &CommitName) -> Vec<Command> {
     batch.into_commands().into_iter().chain(note).collect()
 }
 
-/// The commands that record why `bad` cannot be rolled back. It then stays, as with the policy
+/// The commands that record why `bad` is not rolled back. It then stays, as with the policy
 /// `ignore`.
 pub fn abandon(view: &View, bad: &CommitName, why: &str) -> Vec<Command> {
+    give_up(view, bad, why, |_| None)
+}
+
+/// As [`abandon`]; `blocked` makes the record that asks a person to decide.
+pub(crate) fn give_up(
+    view: &View,
+    bad: &CommitName,
+    why: &str,
+    blocked: impl FnOnce(CommitFailure) -> Option<BlockedRollback>,
+) -> Vec<Command> {
     let object = view.object(&key_of(bad));
     let Some((object, commit)) = object.and_then(|o| Some((o, o.view::<Commit>()?))) else {
         return Vec::new();
@@ -309,6 +336,7 @@ pub fn abandon(view: &View, bad: &CommitName, why: &str) -> Vec<Command> {
     status.message = format!("{}; {}", failure.problem, warning.message);
     if let Some(rollout) = &mut status.rollout {
         rollout.message.clone_from(&status.message);
+        rollout.blocked = blocked(failure);
     }
     status.warnings.insert(0, warning);
     commit_conditions::note(&mut status, object, view.applied_at());
@@ -336,7 +364,9 @@ pub(crate) fn message(bad: &CommitName, status: &CommitStatus) -> Option<String>
              mainstay/revert/{bad}"
         ),
         (RevertState::Held, Some(by)) => format!(
-            "rolled back by {by}, which was not pushed ({why}): revert {} or push a fix",
+            "rolled back by {by}, which was not pushed ({why}): push it with `mainstay rollback{}`, \
+             revert {}, or push a fix",
+            crate::blocked::source_option(&bad.source),
             bad.id.short()
         ),
         (RevertState::Overtaken, Some(by)) => format!("replaced by {by}"),

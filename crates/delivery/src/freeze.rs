@@ -28,14 +28,15 @@ pub(crate) fn hold(
     manifests: &Manifests,
     wanted: &[DesiredObject],
     deletes: &[Key],
-    trailers: &[(String, String)],
+    is_overridden: impl Fn(&Key) -> bool,
     now: Timestamp,
 ) -> Option<CommitHold> {
     let mut active = active(view, source, manifests, now);
-    if active.is_empty() || overrides(trailers) {
+    if active.is_empty() {
         return None;
     }
-    let changed = changed(view, wanted, deletes);
+    let mut changed = changed(view, wanted, deletes);
+    changed.retain(|(key, _)| !is_overridden(key));
     active.retain(|_, (spec, _)| changed.iter().any(|(key, file)| concerns(spec, key, file)));
     let (name, (spec, until)) = active.into_iter().max_by_key(|(_, (_, until))| *until)?;
     Some(CommitHold { freeze: name, until_at: until.0, reason: spec.reason })
@@ -82,7 +83,7 @@ pub(crate) fn keeps(
     trailers: &[(String, String)],
     now: Timestamp,
 ) -> Option<CommitHold> {
-    hold(view, unit, &Manifests::default(), &[], held, trailers, now)
+    hold(view, unit, &Manifests::default(), &[], held, |_| overrides(trailers), now)
 }
 
 /// Whether a freeze still blocks a commit that it blocked at revision `judged`: the freeze has not
@@ -116,7 +117,8 @@ pub(crate) fn problems(source: &str, manifests: &Manifests, now: Timestamp) -> V
     freezes.filter_map(problem).collect()
 }
 
-fn overrides(trailers: &[(String, String)]) -> bool {
+/// Whether the trailers override freezes.
+pub(crate) fn overrides(trailers: &[(String, String)]) -> bool {
     let mut found = trailers.iter().filter(|(key, _)| key.eq_ignore_ascii_case(OVERRIDE_TRAILER));
     found.any(|(_, why)| !why.trim().is_empty())
 }

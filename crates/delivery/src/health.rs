@@ -20,14 +20,19 @@ pub(crate) fn version<'a>(view: &'a View, object: &'a Object) -> Vec<&'a Object>
         pods.retain(|pod| revisions::is_newest(view, object, pod));
         return pods;
     }
-    if !object.key().is::<Deployment>() {
-        return newest_pods(view, object);
-    }
+    let Some(deployment) = object.view::<Deployment>() else { return newest_pods(view, object) };
     let sets = view.owned_by(object.uid()).filter(|o| o.key().is::<ReplicaSet>());
     let sets = sets.map(|set| (set, newest_pods(view, set)));
+    // With the `Recreate` strategy, the previous set has the newest revision until its pods are
+    // gone.
+    let is_newest = |set: &Object| {
+        set.annotation(REVISION) == object.annotation(REVISION)
+            && set
+                .view()
+                .is_some_and(|set| revisions::same_template(set, &deployment.spec.template))
+    };
     // The pods are checked first: most sets have none, and reading the revision means decoding the
     // set.
-    let is_newest = |set: &Object| set.annotation(REVISION) == object.annotation(REVISION);
     let newest = sets.filter(|(set, pods)| !pods.is_empty() && is_newest(set));
     newest.flat_map(|(_, pods)| pods).collect()
 }

@@ -13,7 +13,7 @@ use k8s_openapi::{
 };
 use kinds::{
     Apply, Commit, CommitChanges, CommitPurpose, CommitRollout, CommitState, CommitStatus,
-    CommitTimings, GitSource, GitSourceSpec, Kinds,
+    CommitTimings, GitSource, GitSourceSpec, Kinds, OnFailure,
 };
 use model::{
     CommitId, CommitName, GroupKind, Key, Object, ObjectError, Problem, RequestId, Seal, Timestamp,
@@ -25,18 +25,20 @@ use state::{
     OutboxItem, Outcome, Part, Refusal, State, View,
 };
 
-pub use crate::{
-    candidate::{Candidate, Facts, differs},
-    commit_policy::GIT_WRITER,
-};
 use crate::{
+    approval,
     candidate::{changed, first_seen, record, status_of},
     commit_policy, deadline, deletion,
     deletion::{Pruning, Removal},
-    failure,
+    dropped, failure,
     failure::{FAILED_BEFORE, RETRY_TRAILER},
-    freeze, hook_selection, ingress_class, order, purpose, rollout, source_order, source_policy,
-    storage,
+    freeze, hook_selection, ingress_class, order, purpose,
+    rollback::retention,
+    rollout, source_order, source_policy, stopped, storage,
+};
+pub use crate::{
+    candidate::{Candidate, Facts, PerCommit, differs},
+    commit_policy::GIT_WRITER,
 };
 
 /// Whether the latest commit of a source is new: it is not applied, rejected, failed or held.
@@ -73,12 +75,12 @@ pub fn candidate(
     mut problems: Vec<Problem>,
 ) -> Candidate {
     let purpose = purpose::of(view, &facts);
-    if purpose == CommitPurpose::Rollback
-        && purpose::trailer(&facts.trailers, purpose::REVERT_TRAILER).is_some()
-    {
+    let is_automatic_rollback = purpose == CommitPurpose::Rollback
+        && purpose::trailer(&facts.trailers, purpose::REVERT_TRAILER).is_some();
+    if is_automatic_rollback {
         again(&mut facts);
     }
-    let Facts { commit, spec, trailers, seen_at } = facts;
+    let Facts { commit, spec, trailers, per_commit, seen_at } = facts;
     let name = spec.source.as_str();
     let mut custom = custom_keys(view, name);
     let kinds = kinds(view, name, manifests);
@@ -99,36 +101,46 @@ pub fn candidate(
         problems.extend(source_order::problems(manifests));
     }
     let mut pruning = Pruning::default();
+    let mut approved = per_commit.approved.clone().unwrap_or_default();
     if problems.is_empty() {
-        let (keys, owned) = removed(view, name, manifests, suspects);
+        let (mut keys, owned) = removed(view, name, manifests, suspects);
+        approved
+            .extend(source_policy::left_behind(view, &Vec::from_iter(approved.iter().cloned())));
+        let is_rollback = purpose::declared(&trailers) == CommitPurpose::Rollback;
+        let retained = if !is_rollback || render::approval(&trailers).is_ok() {
+            BTreeSet::new()
+        } else if is_automatic_rollback {
+            // A GitSource is retained, and so keeps its objects.
+            keys.retain(|key| view.origin_in(name, key).is_some());
+            retention::retained(view, name, &keys, manifests)
+        } else {
+            deletion::retained(view, &keys)
+        };
         let removal = Removal {
             keys,
             owned,
             remaining: manifests.len(),
             trailers: &trailers,
             spec: &source.prune,
-            retains_data: purpose::declared(&trailers) == CommitPurpose::Rollback,
+            approved: &approved,
+            retained,
             is_unlimited: purpose == CommitPurpose::Rollback,
         };
         pruning = deletion::prune(view, removal);
     }
     let Pruning { mut deletes, left, retained, .. } = pruning;
     problems.extend(pruning.problems);
-    let on_failure = failure::on_failure(&trailers).unwrap_or_else(|problem| {
-        problems.push(problem);
-        None
-    });
     let mut wanted = wanted(manifests, name, &commit, suspects, &scaled);
     wanted.retain(|desired| is_applied(view, desired));
     storage::unbind(&mut wanted);
     let hooks = hook_selection::select(view, purpose, &mut wanted, &mut deletes);
-    problems.extend(storage::scaled_away(view, &wanted, &trailers));
+    problems.extend(storage::scaled_away(view, &wanted, &trailers, &approved));
     let touched = wanted.iter().filter(|desired| differs(view, desired));
-    let deadline = deadline::of(view, source, &trailers, touched, deletes.iter());
-    let deadline = deadline.unwrap_or_else(|problem| {
-        problems.push(problem);
-        None
-    });
+    let deadline_of =
+        |trailers: &[_]| deadline::of(view, source, trailers, touched.clone(), deletes.iter());
+    let policy = failure::policy_of_source(view, name);
+    let settings = Settings::of(&trailers, &per_commit, policy, deadline_of);
+    problems.extend(settings.problems);
     problems.extend(order::problems(view, name, manifests, &wanted));
     problems.extend(wanted.iter().filter_map(|desired| view.claimed(desired)));
     if name != MAIN_SOURCE {
@@ -137,6 +149,11 @@ pub fn candidate(
     }
     let mut warnings = manifests.warnings();
     warnings.extend(pruning.warnings);
+    warnings.extend(settings.warnings);
+    if per_commit.approved.is_some() && problems.iter().any(approval::is_deletion) {
+        let message = format!("{} covers only the deletions of its own commit", render::TRAILER);
+        warnings.push(Problem { message, ..Problem::default() });
+    }
     let changed = wanted.iter().filter(|desired| differs(view, desired));
     warnings.extend(changed.filter_map(|desired| {
         readable(desired).or_else(|| ingress_class::unknown(view, manifests, desired))
@@ -154,7 +171,10 @@ pub fn candidate(
     let repeats = repeats.map(|repetition| repetition.commit.clone());
     problems.extend(repeats.as_ref().map(|earlier| failure::repeats(view, name, earlier)));
     problems.sort();
-    let held = freeze::hold(view, name, manifests, &wanted, &deletes, &trailers, seen_at);
+    let is_unfrozen = |key: &Key| {
+        freeze::overrides(&trailers) || per_commit.unfrozen.iter().any(|keys| keys.contains(key))
+    };
+    let held = freeze::hold(view, name, manifests, &wanted, &deletes, is_unfrozen, seen_at);
     let mut candidate = Candidate {
         held: held.filter(|_| problems.is_empty()),
         repeats,
@@ -165,8 +185,11 @@ pub fn candidate(
         unpushed: None,
         spec,
         seen_at,
-        deadline_seconds: deadline,
-        on_failure,
+        deadline_seconds: settings.deadline_seconds,
+        on_failure: settings.on_failure,
+        dropped: Vec::new(),
+        reverts: per_commit.reverts,
+        previously_healthy: Vec::new(),
         counts: manifests.kinds().map(|(kind, count)| (kind.to_string(), count)).collect(),
         wanted,
         deletes,
@@ -179,6 +202,45 @@ pub fn candidate(
         candidate.problems = too_large(view, &candidate);
     }
     candidate
+}
+
+/// The settings of a rollout that trailers can change.
+#[derive(Default)]
+struct Settings {
+    deadline_seconds: Option<i64>,
+    on_failure: Option<OnFailure>,
+    /// The invalid trailers of the tip.
+    problems: Vec<Problem>,
+    /// The invalid trailers of commits below it, which no later commit could correct.
+    warnings: Vec<Problem>,
+}
+
+impl Settings {
+    /// `deadline_of` gives the deadline of the changes under some trailers.
+    fn of(
+        trailers: &[(String, String)],
+        per_commit: &PerCommit,
+        policy_of_source: OnFailure,
+        deadline_of: impl Fn(&[(String, String)]) -> Result<Option<i64>, Problem>,
+    ) -> Self {
+        fn valid<T>(value: Result<Option<T>, Problem>, problems: &mut Vec<Problem>) -> Option<T> {
+            value.map_err(|problem| problems.push(problem)).ok().flatten()
+        }
+        let mut found = Self::default();
+        found.deadline_seconds = valid(deadline_of(trailers), &mut found.problems);
+        found.on_failure = valid(failure::on_failure(trailers), &mut found.problems);
+        if !per_commit.settings.is_empty() {
+            let (each, warnings) = (per_commit.settings.iter(), &mut found.warnings);
+            let deadlines = each.clone().map(|own| valid(deadline::of_trailers(own), warnings));
+            found.deadline_seconds = deadline::longest(deadline_of(&[]).ok().flatten(), deadlines);
+            let policies = each.map(|own| valid(failure::on_failure(own), warnings));
+            found.on_failure = failure::least_cautious(policy_of_source, policies);
+            warnings.sort();
+            warnings.dedup();
+            warnings.retain(|warning| !found.problems.contains(warning));
+        }
+        found
+    }
 }
 
 /// The problems of objects that are too large for a Raft log entry, which also has the commit's
@@ -419,9 +481,12 @@ pub fn admit(
             purpose: candidate.purpose,
             base: view.head_of(&candidate.spec.source).map(|head| head.commit.to_string()),
             retried_content: candidate.retried_content.clone(),
+            reverts: candidate.reverts.clone(),
+            scaled_to_zero: stopped::by_commit(view, candidate.purpose, &changed),
             ..CommitRollout::default()
         }),
         unpushed: candidate.unpushed.clone(),
+        dropped: dropped::listed(view, candidate, now),
         retained: candidate.retained.clone(),
         timings: CommitTimings {
             seen_at: Some(first_seen(view, candidate)),
@@ -431,6 +496,7 @@ pub fn admit(
         ..status_of(view, candidate)
     };
     let mut commands = freeze::displaced(view, &candidate.name())?;
+    commands.extend(dropped::events(view, candidate));
     commands.extend(storage::deletion::of_commit(view, candidate));
     let record = record(candidate, status)?;
     commands.extend(adopt(view, candidate, &record, source_object.as_ref(), &changed));

@@ -61,13 +61,21 @@ fn of_commit(
     now: Timestamp,
 ) -> Option<Notice> {
     let status = &view.commit(commit)?.status;
+    // What a person has to decide comes first, since the message may be cut.
+    let decision = status.pending_rollback().map(|blocked| &blocked.message);
+    let message = match decision {
+        Some(decision) => {
+            format!("{decision}. {}", status.message.trim_end_matches(&format!("; {decision}")))
+        }
+        None => status.message.clone(),
+    };
     Some(Notice {
         to: to.to_owned(),
         commit: commit.clone(),
         note: *note,
         state: status.state,
         reason: status.reason.clone(),
-        message: status.message.chars().take(MESSAGE_CHARS_MAX).collect(),
+        message: message.chars().take(MESSAGE_CHARS_MAX).collect(),
         at: now,
     })
 }

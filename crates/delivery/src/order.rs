@@ -29,6 +29,9 @@ use crate::{health::is_current, rollout, rollout::RolloutOrder};
 /// The cost grows with the number of objects before the workload; for a wave above 0, with the
 /// number of workloads in its source.
 pub fn hold(view: &View, object: &Object) -> Option<String> {
+    if was_retained_while_waiting(view, object) {
+        return Some("was retained by a rollback before it started".to_owned());
+    }
     if view.ordered().next().is_none() && view.hooks().next().is_none() {
         return None;
     }
@@ -60,6 +63,20 @@ pub fn hold(view: &View, object: &Object) -> Option<String> {
     let missing = earlier.filter(|(other, _)| !is_current(view, other) && counts(other));
     let (other, wave) = missing.min_by_key(|(other, wave)| (*wave, *other))?;
     Some(format!("waits for {other} of wave {wave}"))
+}
+
+/// Whether a rollback took a workload out of Git while it waited for its turn. It keeps waiting
+/// until a commit adopts it, since what it waited for may have failed.
+fn was_retained_while_waiting(view: &View, object: &Object) -> bool {
+    let key = object.key();
+    if object.controller_uid().is_some() || view.origin(key).is_some() {
+        return false;
+    }
+    let path = key.to_path();
+    let mut heads = view.heads().filter_map(|(source, head)| view.commit_of(source, &head.commit));
+    heads.any(|commit| commit.status.retained.contains(&path))
+        && (key.is::<Pod>()
+            || health::shortfall(view, object).is_some_and(|one| one.reason == health::WAITING))
 }
 
 /// Why a controller cannot update a running workload yet: the hooks of its commit run first.
@@ -190,6 +207,22 @@ fn unit(origin: &Origin) -> (bool, &str) {
 
 /// The workloads that may start after a change.
 pub fn waiters(change: &Change, view: &View) -> BTreeSet<Key> {
+    let mut found = waiters_in_git(change, view);
+    found.extend(newly_retained(change));
+    found
+}
+
+/// The workloads that a change of a Commit records as retained.
+fn newly_retained(change: &Change) -> Vec<Key> {
+    fn retained(commit: Option<&Object>) -> &[String] {
+        commit.and_then(Object::view::<Commit>).map_or(&[], |commit| &commit.status.retained)
+    }
+    let (before, after) = (retained(change.old.as_ref()), retained(change.new.as_ref()));
+    let paths = if before == after { &[] } else { after };
+    paths.iter().filter_map(|path| Key::parse(path).ok()).filter(is_workload).collect()
+}
+
+fn waiters_in_git(change: &Change, view: &View) -> BTreeSet<Key> {
     let key = &change.key;
     let silent = key.is::<Event>() || key.is::<Lease>() || key.is::<Node>();
     if silent {

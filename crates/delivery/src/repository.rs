@@ -1,8 +1,8 @@
-//! What rollbacks and rebases need from a Git repository, and the three-way merge that both use.
+//! What this crate needs from a Git repository.
 
 use std::collections::BTreeSet;
 
-use model::{CommitId, FileChanges, FileSource, Key};
+use model::{CommitId, FileChanges, Key};
 use render::{Manifests, edit::Edit};
 use state::View;
 
@@ -18,12 +18,27 @@ pub struct RepositoryError(pub String);
 pub struct GitCommit {
     /// The id of the commit.
     pub id: CommitId,
-    /// The first parent.
-    pub parent: Option<CommitId>,
+    /// The parents, in order.
+    pub parents: Vec<CommitId>,
     /// The first line of the message.
     pub subject: String,
+    /// The rest of the message.
+    pub body: String,
     /// The trailers of the message.
     pub trailers: Vec<(String, String)>,
+}
+
+/// A file with the changes of two sides.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FileMerge {
+    /// Git merges the changes.
+    Clean(Vec<u8>),
+    /// The sides changed adjacent lines, which Git reports as a conflict.
+    Adjacent(Vec<u8>),
+    /// The sides changed the same lines; there, the file has our version.
+    Partial(Vec<u8>),
+    /// The file is encrypted, or missing from one of the commits.
+    Conflict,
 }
 
 /// The local copy of a source's repository. No method uses the network or moves a branch.
@@ -34,6 +49,15 @@ pub trait Repository {
     /// Whether `later` is `earlier` or descends from it.
     fn contains(&mut self, later: &CommitId, earlier: &CommitId) -> Result<bool, RepositoryError>;
 
+    /// The newest `limit` commits of `base..tip`, each before its parents; `None` if the repository
+    /// does not have `base`.
+    fn commits_between(
+        &mut self,
+        base: &CommitId,
+        tip: &CommitId,
+        limit: usize,
+    ) -> Result<Option<Vec<GitCommit>>, RepositoryError>;
+
     /// The paths of the files that differ between two commits.
     fn changed_files(
         &mut self,
@@ -41,14 +65,14 @@ pub trait Repository {
         to: &CommitId,
     ) -> Result<BTreeSet<String>, RepositoryError>;
 
-    /// Merges the changes that `ours` and `theirs` made to a file of `base`; `None` on a conflict.
+    /// Merges the changes that `ours` and `theirs` made to a file of `base`.
     fn merge_file(
         &mut self,
         path: &str,
         base: &CommitId,
         ours: &CommitId,
         theirs: &CommitId,
-    ) -> Result<Option<Vec<u8>>, RepositoryError>;
+    ) -> Result<FileMerge, RepositoryError>;
 
     /// Stores the files of `parent` with these changes as a scratch commit, which only serves to
     /// identify them.
@@ -71,7 +95,7 @@ pub trait Repository {
     fn manifests(&mut self, commit: &CommitId) -> Result<Manifests, RepositoryError>;
 
     /// The file changes that make this edit to one object of a commit; `None` if there are none
-    /// with exactly that effect.
+    /// with exactly that effect, or if the time for edits is used up.
     fn edit(
         &mut self,
         commit: &CommitId,
@@ -80,15 +104,37 @@ pub trait Repository {
     ) -> Result<Option<FileChanges>, RepositoryError>;
 }
 
-/// The result of [`merge`].
-#[derive(Debug)]
-pub(crate) struct Merge {
-    /// The merged files.
-    pub(crate) files: CommitId,
-    /// The files that could not be merged, and are unchanged.
-    pub(crate) conflicts: Vec<String>,
-    /// Whether a changed file lies outside the directory, and is unchanged.
-    pub(crate) has_skipped: bool,
+/// A repository as one source sees it.
+pub struct RepositoryView<'a> {
+    /// The repository.
+    pub git: &'a mut dyn Repository,
+    /// The state of the cluster, which defines the custom kinds.
+    pub view: &'a View,
+    /// The name of the source.
+    pub source: &'a str,
+}
+
+impl<'a> RepositoryView<'a> {
+    /// The objects of the source in a commit, including those of custom kinds.
+    pub(crate) fn objects(&mut self, commit: &CommitId) -> Result<Manifests, RepositoryError> {
+        let manifests = self.git.manifests(commit)?;
+        let kinds = intake::kinds(self.view, self.source, &manifests);
+        Ok(manifests.with_custom(&kinds, &mut BTreeSet::new()))
+    }
+
+    /// The objects before and after a commit that is not a merge.
+    pub(crate) fn objects_around(
+        &mut self,
+        commit: &GitCommit,
+    ) -> Result<(Manifests, Manifests), RepositoryError> {
+        let before = commit.parents.first().map(|parent| self.objects(parent)).transpose()?;
+        Ok((before.unwrap_or_default(), self.objects(&commit.id)?))
+    }
+
+    /// The directory that the source syncs; empty for the whole repository.
+    pub(crate) fn directory(&self) -> &'a str {
+        self.view.get::<kinds::GitSource>("", self.source).map_or("", |source| &source.spec.path)
+    }
 }
 
 /// Whether a path is in a directory of the repository; the empty directory is the root.
@@ -98,50 +144,9 @@ pub(crate) fn is_below(path: &str, directory: &str) -> bool {
     parts(directory).all(|part| path.next() == Some(part))
 }
 
-/// Applies the changes between `from` and `to` below `directory` to the files of `onto`.
-pub(crate) fn merge(
-    repository: &mut dyn Repository,
-    from: &CommitId,
-    to: &CommitId,
-    onto: &CommitId,
-    directory: &str,
-) -> Result<Merge, RepositoryError> {
-    let touched = repository.changed_files(from, onto)?;
-    let missing = repository.changed_files(to, onto)?;
-    let (mut changes, mut conflicts, mut has_skipped) = (FileChanges::new(), Vec::new(), false);
-    for path in repository.changed_files(from, to)?.intersection(&missing) {
-        if !is_below(path, directory) {
-            has_skipped = true;
-        } else if !touched.contains(path) {
-            changes.insert(path.clone(), FileSource::Commit(to.clone()));
-        } else if let Some(content) = repository.merge_file(path, from, onto, to)? {
-            changes.insert(path.clone(), FileSource::Content(content));
-        } else {
-            conflicts.push(path.clone());
-        }
-    }
-    Ok(Merge { files: repository.scratch(onto, &changes)?, conflicts, has_skipped })
-}
-
-/// The objects of a source in a commit, including those of custom kinds.
-pub(crate) fn objects(
-    repository: &mut dyn Repository,
-    view: &View,
-    source: &str,
-    commit: &CommitId,
-) -> Result<Manifests, RepositoryError> {
-    let manifests = repository.manifests(commit)?;
-    Ok(manifests.with_custom(&intake::kinds(view, source, &manifests), &mut BTreeSet::new()))
-}
-
-/// Whether an object differs between two commits.
-pub(crate) fn differs(one: &Manifests, other: &Manifests, key: &Key) -> bool {
-    let digest = |manifests: &Manifests| manifests.object(key).map(|found| found.digest);
-    digest(one) != digest(other)
-}
-
 /// The objects that differ between two commits.
 pub(crate) fn changed_objects(one: &Manifests, other: &Manifests) -> BTreeSet<Key> {
+    let digest = |manifests: &Manifests, key| manifests.object(key).map(|found| found.digest);
     let added = other.keys().filter(|key| !one.contains(key));
-    one.keys().filter(|key| differs(one, other, key)).chain(added).cloned().collect()
+    one.keys().filter(|key| digest(one, key) != digest(other, key)).chain(added).cloned().collect()
 }

@@ -7,13 +7,12 @@
 
 use std::collections::BTreeSet;
 
-use controller_core::pods;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kinds::{Commit, CommitPurpose, CommitStatus, RevertState, RolloutState};
-use model::{CommitId, Key, Object};
+use model::{CommitId, Key};
 use state::{DesiredObject, Origin, View};
 
-use crate::{health, template};
+use crate::{health, stopped, template};
 
 /// Maximum number of commits that an object lists; older ones are not reverted with it.
 const COMMITS_MAX: usize = 16;
@@ -29,7 +28,11 @@ pub fn assign(view: &View, desired: &DesiredObject, purpose: CommitPurpose) -> B
     let is_unfinished = |id: &&CommitId| {
         view.commit_of(&new.source, id).is_some_and(|commit| is_unfinished(&commit.status))
     };
-    let is_ready = || kinds::is_workload(key) && health::is_current(view, key);
+    let is_stopped = || {
+        view.object(key).is_some_and(stopped::has_no_replicas)
+            && stopped::all(view, &new.source).contains(key)
+    };
+    let is_ready = || kinds::is_workload(key) && health::is_current(view, key) && !is_stopped();
     let mut commits: Vec<CommitId> = match purpose {
         CommitPurpose::Rollback => Vec::new(),
         _ if earlier.is_empty() || is_ready() => Vec::new(),
@@ -64,10 +67,7 @@ fn is_rolled_out(view: &View, desired: &DesiredObject, before: Option<&Origin>) 
     if !is_configuration || view.head_of(&desired.origin.source).is_none() {
         return false;
     }
-    live.is_none_or(|live| {
-        let (live, new) = (live.value(), desired.object.value());
-        ["data", "binaryData"].iter().any(|field| live.get(field) != new.get(field))
-    })
+    live.is_none_or(|live| template::changes_data(live, &desired.object))
 }
 
 /// Whether the changes of a commit have neither been rolled out successfully nor rolled back.
@@ -128,20 +128,6 @@ pub(crate) fn membership(view: &View, source: &str, key: &Key) -> Option<Members
         commits: lists.iter().flat_map(|(_, commits)| commits.iter().cloned()).collect(),
         is_by_configuration: own.is_none(),
     })
-}
-
-/// Whether a workload mounts a PersistentVolumeClaim and has a ready pod with the images and
-/// commands of its template, which may have converted the data.
-pub(crate) fn is_upgraded(view: &View, workload: &Object) -> bool {
-    if !template::has_claims(workload) {
-        return false;
-    }
-    let Some(wanted) = template::pod_spec(workload) else { return false };
-    let is_new = |pod: &Pod| {
-        pod.spec.as_ref().is_some_and(|spec| template::runs_same_program(&wanted, spec))
-    };
-    let all = health::newest_pods(view, workload).into_iter().filter_map(Object::view::<Pod>);
-    all.filter(|pod| pods::is_ready(pod)).any(is_new)
 }
 
 /// What the order of a workload depends on in its rollout.

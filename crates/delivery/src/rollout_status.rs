@@ -4,22 +4,17 @@ use controller_core::{Inputs, condition::WAITING};
 use kinds::{
     CommitPurpose, CommitRollout, CommitState, CommitStatus, HookPhase, OnFailure, RolloutState,
 };
-use model::{CommitId, CommitName, Key, Object, Timestamp};
+use model::{CommitName, Key, Object, Timestamp};
 use state::{Ending, View};
 
 use crate::{
-    failure,
+    data_use, failure,
     failure::FailedWorkload,
     health::{Waiting, has_pods, version},
     hopeless,
     hopeless::ReadinessForecast,
-    rollout,
     rollout::Membership,
 };
-
-/// Maximum number of workloads that a rollout records as upgraded; for further ones, a rollback
-/// sees only the pods that are ready at its time.
-const UPGRADED_MAX: usize = 1000;
 
 /// A workload that is not ready, and the rollout that it belongs to.
 pub(crate) struct Unready {
@@ -54,14 +49,17 @@ pub(crate) fn update(
         }
     }
     record_hooks(view, name, rollout);
+    data_use::record(view, name, rollout);
     let Some((first, _)) = members.first() else {
         let is_superseded = rollout.superseded_by.is_some();
         rollout.state =
             if is_superseded { RolloutState::Superseded } else { RolloutState::Complete };
         rollout.message = String::new();
+        if !is_superseded {
+            rollout.started_images.clear();
+        }
         return None;
     };
-    record_upgrades(view, name, rollout);
     let (mut failed, mut wake_at) = (Vec::new(), deadline);
     // A workload may have failed before its configuration was changed, perhaps to repair it.
     for (waiting, membership) in members.iter().filter(|(_, member)| !member.is_by_configuration) {
@@ -159,27 +157,6 @@ fn record_hooks(view: &View, name: &CommitName, rollout: &mut CommitRollout) {
         if ending == Some(Ending::Succeeded) && !is_other && !rollout.hooks.contains(&key.to_path())
         {
             rollout.hooks.push(key.to_path());
-        }
-    }
-}
-
-fn record_upgrades(view: &View, name: &CommitName, rollout: &mut CommitRollout) {
-    // The first commit of a source cannot be rolled back.
-    if rollout.base.is_none() || rollout.purpose != CommitPurpose::Change {
-        return;
-    }
-    let is_newest = |commits: &[CommitId]| commits.last() == Some(&name.id);
-    for kind in kinds::workloads() {
-        let own = view
-            .origins_of(&kind)
-            .filter(|(_, o)| o.source == name.source && is_newest(&o.rollouts));
-        for object in own.filter_map(|(key, _)| view.object(key)) {
-            if rollout.upgraded.len() < UPGRADED_MAX && rollout::is_upgraded(view, object) {
-                let path = object.key().to_path();
-                if !rollout.upgraded.contains(&path) {
-                    rollout.upgraded.push(path);
-                }
-            }
         }
     }
 }

@@ -4,24 +4,38 @@ use std::collections::BTreeSet;
 
 use controller_core::references::used_by;
 use k8s_openapi::api::{
-    apps::v1::StatefulSet,
     batch::v1::{CronJob, Job},
     core::v1::{PersistentVolumeClaim, Pod, PodSpec, ServiceAccount},
 };
-use model::{Key, Object};
+use model::{Key, Labels, Object};
+use render::Manifests;
 
 /// The fields of a workload, besides its pod template, whose change starts or continues a rollout.
 const ROLLOUT_FIELDS: [&str; 3] = ["/spec/paused", "/spec/suspend", "/spec/updateStrategy"];
 
+/// The place of the spec of a Pod, or of the pods of a workload or CronJob; `None` for other kinds.
+pub(crate) fn pod_spec_pointer(key: &Key) -> Option<&'static str> {
+    match key {
+        key if key.is::<Pod>() => Some("/spec"),
+        key if key.is::<CronJob>() => Some("/spec/jobTemplate/spec/template/spec"),
+        key => kinds::is_workload(key).then_some("/spec/template/spec"),
+    }
+}
+
 /// The spec of a Pod, or of the pods of a workload or CronJob; `None` for other objects.
 pub(crate) fn pod_spec(object: &Object) -> Option<PodSpec> {
-    let pointer = match object.key() {
-        key if key.is::<Pod>() => "/spec",
-        key if key.is::<CronJob>() => "/spec/jobTemplate/spec/template/spec",
-        key if kinds::is_workload(key) => "/spec/template/spec",
-        _ => return None,
-    };
+    let pointer = pod_spec_pointer(object.key())?;
     serde_json::from_value(object.value().pointer_mut(pointer)?.take()).ok()
+}
+
+/// The labels of a Pod, or of the pods of a workload or CronJob.
+pub(crate) fn pod_labels(object: &Object) -> Labels {
+    let labels = || {
+        let pod = pod_spec_pointer(object.key())?.strip_suffix("/spec")?;
+        let labels = object.value().pointer_mut(&format!("{pod}/metadata/labels"))?.take();
+        serde_json::from_value(labels).ok()
+    };
+    labels().unwrap_or_default()
 }
 
 /// The ConfigMaps and Secrets that the pods of an object refer to.
@@ -43,19 +57,6 @@ pub(crate) fn dependencies(object: &Object) -> BTreeSet<Key> {
 fn claim_names(spec: &PodSpec) -> impl Iterator<Item = &str> {
     let volumes = spec.volumes.iter().flatten();
     volumes.filter_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.as_str()))
-}
-
-/// Whether the pods of a workload mount a PersistentVolumeClaim.
-pub(crate) fn has_claims(workload: &Object) -> bool {
-    // Most workloads have none, and this search is far cheaper than decoding them.
-    let text = String::from_utf8_lossy(workload.bytes());
-    if !text.contains("\"persistentVolumeClaim\"") && !text.contains("\"volumeClaimTemplates\"") {
-        return false;
-    }
-    let set = workload.view::<StatefulSet>();
-    let templates = set.and_then(|set| set.spec.volume_claim_templates.as_ref());
-    templates.is_some_and(|templates| !templates.is_empty())
-        || pod_spec(workload).is_some_and(|spec| claim_names(&spec).next().is_some())
 }
 
 /// Whether every container of `template` runs the same image and command in `pod`, which may have
@@ -80,4 +81,24 @@ pub(crate) fn starts_rollout(live: &Object, new: &Object) -> bool {
     };
     let (live, new) = (live.value(), new.value());
     template.iter().chain(&ROLLOUT_FIELDS).any(|field| live.pointer(field) != new.pointer(field))
+}
+
+/// Whether two versions of a ConfigMap or Secret have different data.
+pub(crate) fn changes_data(one: &Object, other: &Object) -> bool {
+    let (one, other) = (one.value(), other.value());
+    ["data", "binaryData"].iter().any(|field| one.get(field) != other.get(field))
+}
+
+/// Whether a workload has another pod template in `after` than in `before`, or a ConfigMap or
+/// Secret other data. Labels and the number of replicas do not count.
+pub(crate) fn changes_version(before: &Manifests, after: &Manifests, key: &Key) -> bool {
+    match (before.object(key), after.object(key)) {
+        (None, None) => false,
+        (Some(old), Some(new)) if old.digest == new.digest => false,
+        (Some(old), Some(new)) if kinds::is_workload(key) => {
+            starts_rollout(&old.object, &new.object)
+        }
+        (Some(old), Some(new)) => changes_data(&old.object, &new.object),
+        _ => true,
+    }
 }

@@ -9,15 +9,17 @@ use controller_core::batch::Batch;
 use k8s_openapi::{
     ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
-use kinds::{Commit, GitSource, RevertState, UnpushedCommit, UnpushedCommits};
-use model::{CommitId, CommitName, GroupKind, Key, Object, ObjectError, fnv1a};
-use state::{Command, Expect, NewEvent, Op, Part, View};
+use kinds::{Commit, DroppedCommit, RevertState, UnpushedCommit, UnpushedCommits};
+use model::{CommitId, CommitName, GroupKind, Object, ObjectError, fnv1a};
+use state::{Command, Expect, Op, Part, View};
 
 use crate::{
     failure,
-    failure::RETRY_TRAILER,
-    purpose, repository,
-    repository::{Repository, RepositoryError},
+    fault::Fault,
+    new_commits::NewCommits,
+    replay::{Change, Replay, ReplayError},
+    repository::{Repository, RepositoryError, RepositoryView},
+    template,
 };
 
 /// Maximum number of unpushed commits of one source. Every rebase repeats all of them.
@@ -35,9 +37,6 @@ const PACK_TYPE: &str = "mainstay.io/unpushed-commits";
 
 /// The reason why commits stay unpushed although the remote is reachable.
 pub const BRANCH_NOT_RUNNING: &str = "the newest commit of the branch is rejected or held";
-
-/// The reporter of events.
-const REPORTER: &str = "commit-controller";
 
 /// The unpushed commits of a source.
 pub fn of<'a>(view: &'a View, source: &str) -> Option<&'a UnpushedCommits> {
@@ -194,46 +193,55 @@ pub fn released(view: &View, source: &str) -> Vec<Command> {
 pub struct Rebase {
     /// The latest commit and the list of all; `None` if no commit is left.
     pub commits: Option<(CommitId, UnpushedCommits)>,
-    /// The commands that report the commits that were dropped for a conflict.
-    pub events: Vec<Command>,
+    /// The commits that were dropped.
+    pub dropped: Vec<DroppedCommit>,
 }
 
-/// Repeats the unpushed commits of a source on `tip`. A rollback is dropped when the branch changed
-/// an object that failed, or asks for another attempt; any commit is dropped on a merge conflict.
+/// Repeats the unpushed commits of a source on `tip`. An automatic rollback is dropped if the
+/// branch has changed the template or configuration that failed, or asks for another attempt. Any
+/// other commit is dropped if the branch has set a field that it sets.
 pub fn rebase(
-    repository: &mut dyn Repository,
-    view: &View,
-    source: &str,
+    repository: &mut RepositoryView<'_>,
     tip: &CommitId,
 ) -> Result<Rebase, RepositoryError> {
-    let mut rebase = Rebase { commits: None, events: Vec::new() };
+    let (view, source) = (repository.view, repository.source);
+    let mut rebase = Rebase { commits: None, dropped: Vec::new() };
     let Some((unpushed, base)) = of(view, source).zip(base(view, source)) else {
         return Ok(rebase);
     };
-    let retries = purpose::trailer(&repository.commit(tip)?.trailers, RETRY_TRAILER).is_some();
-    let before = repository::objects(repository, view, source, &base)?;
-    let after = repository::objects(repository, view, source, tip)?;
+    let new = NewCommits::read(repository, &base, tip)?;
+    let retries = new.iter().flat_map(|new| &new.all).any(|c| failure::requests_retry(&c.settings));
+    let (before, after) = (repository.objects(&base)?, repository.objects(tip)?);
     let is_overtaken = |bad: &str| {
         let commit = CommitId::parse(bad).and_then(|bad| view.commit_of(source, &bad));
-        let failure = commit.and_then(|commit| commit.status.failure.as_ref());
-        let objects = failure.iter().flat_map(|failure| &failure.objects);
-        let mut objects = objects.filter_map(|path| Key::parse(path).ok());
-        retries || objects.any(|key| repository::differs(&before, &after, &key))
+        let fault = commit.and_then(|commit| commit.status.failure.as_ref()).map(Fault::of_failure);
+        let mut failed = fault.iter().flat_map(|fault| &fault.objects);
+        retries || failed.any(|key| template::changes_version(&before, &after, key))
     };
     let (mut parent, mut newest, mut commits) = (base, tip.clone(), Vec::new());
     for commit in &unpushed.commits {
         let Some(id) = CommitId::parse(&commit.id) else { continue };
-        let merge = repository::merge(repository, &parent, &id, &newest, "")?;
-        parent = id.clone();
-        let is_empty = repository.changed_files(&newest, &merge.files)?.is_empty();
-        if is_empty && merge.conflicts.is_empty() {
+        let changes = [Change { from: std::mem::replace(&mut parent, id.clone()), to: id.clone() }];
+        let replay = Replay { changes: &changes, onto: &newest, directory: "", namespaces: &[] };
+        let replayed = match replay.run(repository) {
+            Ok(replayed) => Some(replayed),
+            Err(ReplayError::Conflict(_)) => None,
+            Err(ReplayError::Repository(error)) => return Err(error),
+        };
+        if let Some(replayed) = replayed.as_ref().filter(|replayed| !replayed.is_overridden)
+            && repository.git.changed_files(&newest, &replayed.files)?.is_empty()
+        {
             continue;
         }
-        if !merge.conflicts.is_empty() || commit.reverts.as_deref().is_some_and(is_overtaken) {
-            rebase.events.extend(dropped(view, source, commit, tip));
+        let kept = replayed.filter(|replayed| match commit.reverts.as_deref() {
+            Some(bad) => !is_overtaken(bad),
+            None => !replayed.is_overridden,
+        });
+        let Some(replayed) = kept else {
+            rebase.dropped.push(dropped(commit, tip));
             continue;
-        }
-        newest = repository.recommit(&id, &newest, &merge.files)?;
+        };
+        newest = repository.git.recommit(&id, &newest, &replayed.files)?;
         commits.push(UnpushedCommit { id: newest.to_string(), ..commit.clone() });
     }
     if !commits.is_empty() {
@@ -243,29 +251,15 @@ pub fn rebase(
     Ok(rebase)
 }
 
-/// The commands that report that `tip` replaces all unpushed commits of a source.
-pub fn all_dropped(view: &View, source: &str, tip: &CommitId) -> Vec<Command> {
+/// All unpushed commits of a source, as dropped in favor of `tip`.
+pub fn all_dropped(view: &View, source: &str, tip: &CommitId) -> Vec<DroppedCommit> {
     let commits = of(view, source).into_iter().flat_map(|unpushed| &unpushed.commits);
-    commits.filter_map(|commit| dropped(view, source, commit, tip)).collect()
+    commits.map(|commit| dropped(commit, tip)).collect()
 }
 
-fn dropped(view: &View, source: &str, commit: &UnpushedCommit, tip: &CommitId) -> Option<Command> {
-    let object = view.object(&Key::of::<GitSource>("", source))?;
-    let message = format!(
-        "unpushed commit {} ({}) was dropped: it conflicts with {}, and the branch takes precedence; repeat the \
-         change if it is still needed",
-        commit.id.get(..7).unwrap_or_default(),
-        commit.subject,
-        tip.short()
-    );
-    Some(Command::Write(vec![Op::Event(NewEvent {
-        regarding: object.key().clone(),
-        uid: object.uid().to_owned(),
-        warning: true,
-        reason: "UnpushedCommitDropped".to_owned(),
-        message,
-        source: REPORTER.to_owned(),
-    })]))
+fn dropped(commit: &UnpushedCommit, tip: &CommitId) -> DroppedCommit {
+    let UnpushedCommit { id, subject, .. } = commit.clone();
+    DroppedCommit { id, subject, conflicts_with: tip.to_string(), dropped_at: 0 }
 }
 
 /// The name prefix of a source's Secrets. The source's name may be too long to include.

@@ -87,8 +87,8 @@ impl Mirror {
     }
 }
 
-/// Creates a deterministic merge commit. Author, committer and message are taken from the branch,
-/// so that its trailers apply as they will after the real merge.
+/// Creates a deterministic merge commit. Author, committer and subject are taken from the branch.
+/// Its trailers are not: on a merge, they would apply to all commits of the branch.
 fn merge(
     repo: &Repository,
     ours: &git2::Commit<'_>,
@@ -96,7 +96,7 @@ fn merge(
     tree: Oid,
 ) -> Result<Oid> {
     let tree = repo.find_tree(tree)?;
-    let message = String::from_utf8_lossy(theirs.message_bytes()).into_owned();
+    let message = String::from_utf8_lossy(theirs.summary_bytes().unwrap_or_default());
     let (author, committer) = (theirs.author(), theirs.committer());
     Ok(repo.commit(None, &author, &committer, &message, &tree, &[ours, theirs])?)
 }

@@ -175,6 +175,20 @@ impl Reader {
             .collect()
     }
 
+    /// The newest `limit` commits of `base..tip`, including merged ones, each before its parents.
+    pub fn commits_between(
+        &self,
+        base: &CommitId,
+        tip: &CommitId,
+        limit: usize,
+    ) -> Result<Vec<Commit>> {
+        let mut walk = self.repo.revwalk()?;
+        walk.set_sorting(Sort::TOPOLOGICAL)?;
+        walk.push(find_commit(&self.repo, tip)?.id())?;
+        walk.hide(find_commit(&self.repo, base)?.id())?;
+        walk.take(limit).map(|id| Commit::of(&self.repo.find_commit(id?)?)).collect()
+    }
+
     /// Whether `later` equals `earlier` or has it among its ancestors.
     pub fn contains(&self, later: &CommitId, earlier: &CommitId) -> Result<bool> {
         let later = find_commit(&self.repo, later)?.id();

@@ -3,7 +3,7 @@
 use std::{sync::PoisonError, time::Duration};
 
 use controllers::{recall::PreviousCluster, survivors::Patience};
-use delivery::{intake::Candidate, unpushed};
+use delivery::{intake::Candidate, rebuild, trailers, unpushed};
 use leader::Tip;
 use model::{CommitId, Timestamp};
 use state::View;
@@ -17,7 +17,7 @@ use crate::{
     status::recall::recalled,
     validate::candidate::{CandidateInput, ReadPurpose, candidate},
     verify::{Verification, verify_commit},
-    write_back::{repository::load_unpushed, unpushed::RebaseOutcome},
+    write_back::{repository::SourceRepository, unpushed::RebaseOutcome},
 };
 
 impl SourceSync {
@@ -66,9 +66,10 @@ impl SourceSync {
     pub(crate) async fn apply_commit(&self, tip: &CommitId) -> Result<(), Error> {
         let seen_at = clock::now();
         self.confirm_pushed(tip).await?;
-        let RebaseOutcome::TipAlone(mut first) = self.rebase(tip).await? else { return Ok(()) };
+        let RebaseOutcome::TipAlone(dropped) = self.rebase(tip).await? else { return Ok(()) };
         let view = self.store.view();
         let mut candidate = self.build_candidate(tip, &view, seen_at, ReadPurpose::Changed).await?;
+        candidate.dropped = dropped;
         let mut before = PreviousCluster::default();
         if let (None, Some(config)) = (view.head(), view.config())
             && self.is_main()
@@ -78,10 +79,28 @@ impl SourceSync {
             let (services, nodes) = before.counts();
             tracing::info!(event = "cluster recalled", services, nodes);
             before.give(&mut candidate.wanted, config);
+            candidate.previously_healthy = before.healthy_heads();
         }
+        let candidate = self.without_finished_hooks(&view, candidate).await?;
         let patience = Patience::new(clock::now(), self.return_seconds);
-        first.extend(before.await_nodes(&self.store.view(), patience));
+        let first = before.await_nodes(&self.store.view(), patience);
         self.apply_candidate(&view, candidate, first, Webhooks::Required).await.map(drop)
+    }
+
+    /// Skips the hooks that the previous cluster has run for the first commit of a source.
+    pub(crate) async fn without_finished_hooks(
+        &self,
+        view: &View,
+        mut candidate: Candidate,
+    ) -> Result<Candidate, Error> {
+        if !rebuild::may_skip_hooks(view, &candidate) {
+            return Ok(candidate);
+        }
+        self.in_repository(view, move |repository| {
+            repository.for_source(|source| rebuild::skip_finished_hooks(source, &mut candidate));
+            candidate
+        })
+        .await
     }
 
     /// Verifies and renders a commit, and validates it against a View.
@@ -92,13 +111,14 @@ impl SourceSync {
         seen_at: Timestamp,
         purpose: ReadPurpose,
     ) -> Result<Candidate, Error> {
+        let tip = if let ReadPurpose::Rebased(tip) = &purpose { tip } else { commit }.clone();
         let (mirror, cache) = (self.mirror.clone(), self.render_cache.clone());
         let (name, spec) = (self.name.clone(), self.current_spec());
-        let (commit, view, keys) = (commit.clone(), view.clone(), self.keys.clone());
+        let (commit, keys) = (commit.clone(), self.keys.clone());
         let (keyring, unit_signature) = (self.keyring.clone(), self.unit_signature.clone());
-        let read = move || {
+        let read = move |repository: &mut SourceRepository| {
+            let view = repository.view.clone();
             let before = cache.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            load_unpushed(&mirror, &view, &name)?;
             let reader = mirror.reader()?;
             let verification = match (&purpose, unit_signature) {
                 (ReadPurpose::Again | ReadPurpose::Own | ReadPurpose::Unsigned, _) => {
@@ -113,8 +133,7 @@ impl SourceSync {
                 },
                 (_, None) => {
                     let base = unpushed::base(&view, &name);
-                    let tip = if let ReadPurpose::Rebased(tip) = &purpose { tip } else { &commit };
-                    verify_commit(&reader, &keys, base.as_ref(), &spec, tip, seen_at)?
+                    verify_commit(&reader, &keys, base.as_ref(), &spec, &tip, seen_at)?
                 }
             };
             let (open, bases) = (|| mirror.reader(), bases_of(&mirror, &view, &name));
@@ -126,7 +145,8 @@ impl SourceSync {
             {
                 return Err(Error::Base(problem.clone()));
             }
-            let input = CandidateInput { rendered: &rendered, verification, seen_at };
+            let trailers = Some(repository.for_source(|source| trailers::combine(source, &tip))?);
+            let input = CandidateInput { rendered: &rendered, verification, trailers, seen_at };
             let mut candidate = candidate(&reader, &view, &name, &spec, input, &purpose)?;
             candidate.problems.extend(unopened(&candidate.wanted, &keyring));
             if is_cached {
@@ -134,6 +154,6 @@ impl SourceSync {
             }
             Ok(candidate)
         };
-        tokio::task::spawn_blocking(read).await?
+        self.in_repository(view, read).await?
     }
 }

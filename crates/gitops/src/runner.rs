@@ -4,8 +4,10 @@
 use std::sync::Arc;
 
 use delivery::{unpushed, unpushed::PendingPush};
+use kinds::GitSource;
 use leader::{PollWork, Pusher, RepairWork, Repairer, SourcePoller};
-use model::CommitName;
+use model::{CommitId, CommitName};
+use state::View;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -75,9 +77,18 @@ impl SourceRunner {
                 }
                 Instant::now() + top.poll_delay(0)
             };
+            // A follower fetches each commit once it is applied: it may be the next leader, and the
+            // remote may be down by then.
+            let changed = async {
+                if leads {
+                    return views.changed().await;
+                }
+                let applied = applied_commits(&view, &top.name);
+                views.wait_for(|now| applied_commits(now, &top.name) != applied).await.map(drop)
+            };
             tokio::select! {
                 () = stop.cancelled() => return,
-                changed = views.changed(), if leads => if changed.is_err() { return },
+                changed = changed => if changed.is_err() { return },
                 changed = roles.changed() => if changed.is_err() { return },
                 () = nudge.notified() => poller.hint(),
                 () = moved(&mut watch) => poller.hint(),
@@ -87,7 +98,7 @@ impl SourceRunner {
     }
 
     /// The sync handle of the source, or of its unit with this name.
-    fn importer(&self, name: &str) -> Option<Arc<SourceSync>> {
+    pub(crate) fn importer(&self, name: &str) -> Option<Arc<SourceSync>> {
         match self {
             Self::Whole(importer) => Some(importer.clone()),
             Self::Units(units) => units.unit(name),
@@ -186,6 +197,15 @@ impl SourceRunner {
             }
         }
     }
+}
+
+/// The applied commit of a source, and for a source with units, the latest commit that they saw.
+fn applied_commits(view: &View, source: &str) -> (Option<CommitId>, Option<String>) {
+    let of_units = view.get::<GitSource>("", source).filter(|source| source.spec.is_by_unit());
+    (
+        unpushed::base(view, source),
+        of_units.and_then(|source| source.status.admitted_commit.clone()),
+    )
 }
 
 async fn push_whole(importer: &SourceSync, push: &PendingPush) -> Result<(), Error> {

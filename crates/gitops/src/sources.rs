@@ -7,11 +7,12 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use apiserver::{CommitFailure, Failure, Peer, RollbackRequest, cli_routes::RollbackReport};
 use delivery::{intake::update_source_status, source_policy};
 use git::{Auth, Mirror, PrivateKey, Reference, Remote};
 use k8s_openapi::api::core::v1::Secret;
 use kinds::{GitReference, GitSource, GitSourceSpec};
-use model::{Key, text};
+use model::{CommitId, CommitName, Key, MAIN_SOURCE, text};
 use state::View;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -68,13 +69,53 @@ impl Sources {
         importers.for_each(|importer| importer.top().nudge().notify_one());
     }
 
-    /// The mirror of a synced source.
-    pub fn mirror(&self, name: &str) -> Option<Arc<Mirror>> {
+    /// The loops of a synced source, or of the source of a unit.
+    fn runner(&self, name: &str) -> Option<SourceRunner> {
         let view = self.store.view();
         let whole = view.get::<GitSource>("", name).and_then(GitSource::parent);
-        let followed = self.lock();
-        let importer = followed.get(whole.unwrap_or(name))?.importer.as_ref().ok()?;
-        Some(importer.top().mirror.clone())
+        self.lock().get(whole.unwrap_or(name))?.importer.clone().ok()
+    }
+
+    /// The mirror of a synced source.
+    pub fn mirror(&self, name: &str) -> Option<Arc<Mirror>> {
+        Some(self.runner(name)?.top().mirror.clone())
+    }
+
+    /// Previews or performs the rollback of the source that a request names, or else of `main`.
+    /// Leader only.
+    pub async fn rollback(
+        &self,
+        main: &SourceSync,
+        request: RollbackRequest,
+    ) -> Result<RollbackReport, CommitFailure> {
+        let Some(name) = request.source.clone().filter(|name| name != MAIN_SOURCE) else {
+            return main.rollback(request).await;
+        };
+        let runner = self.runner(&name).ok_or_else(|| CommitFailure::not_now(not_synced(&name)))?;
+        let is_by_unit = runner.top().spec.is_by_unit() && runner.top().name == name;
+        let sync = runner.importer(&name).filter(|_| !is_by_unit).ok_or_else(|| {
+            CommitFailure::Forbidden(format!(
+                "source {name} is synced by unit: name the unit that `kubectl get gitsources` lists"
+            ))
+        })?;
+        if runner.top().spec.suspend {
+            return Err(CommitFailure::Forbidden(format!(
+                "source {name} is suspended: resume it first"
+            )));
+        }
+        sync.rollback(request).await
+    }
+
+    /// Approves the latest commit of a source or unit.
+    pub async fn approve(
+        &self,
+        commit: CommitName,
+        reason: String,
+        who: Peer,
+    ) -> Result<CommitId, Failure> {
+        let runner = self.runner(&commit.source);
+        let runner = runner.ok_or_else(|| Failure::unavailable(not_synced(&commit.source)))?;
+        runner.top().approve(commit, reason, who).await
     }
 
     /// Syncs all sources of State until `stop`.
@@ -278,6 +319,10 @@ impl Sources {
             tracing::warn!(event = "source status not written", source = name, %error);
         }
     }
+}
+
+fn not_synced(name: &str) -> String {
+    format!("source {name} is not being synced: `kubectl describe gitsource {name}` shows why")
 }
 
 fn absent(error: std::io::Error) -> std::io::Result<()> {

@@ -11,7 +11,7 @@ use std::{
 
 use delivery::{
     intake::is_news,
-    units,
+    trailers, units,
     units::{SourceDirectory, Tip},
     unpushed,
     unpushed::PendingPush,
@@ -259,6 +259,11 @@ impl UnitSync {
                 .map(|found| (found, rules, verification))
         };
         let ((tip, folders, at), rules, verification) = tokio::task::spawn_blocking(read).await??;
+        let tip = self.top.in_repository(&view, move |repository| {
+            let trailers = repository.for_source(|source| trailers::of_units(source, &tip))?;
+            Ok::<_, Error>(Tip { trailers, ..tip })
+        });
+        let tip = tip.await??;
         let ids = folders.iter().map(|(name, (id, _))| (name.clone(), *id)).collect();
         let mut shared = self.lock();
         (shared.rules, shared.folders) = (rules, folders);
@@ -344,7 +349,7 @@ impl UnitSync {
         {
             return Ok(());
         }
-        let RebaseOutcome::TipAlone(first) = importer.rebase(tip).await? else { return Ok(()) };
+        let RebaseOutcome::TipAlone(dropped) = importer.rebase(tip).await? else { return Ok(()) };
         let view = self.view();
         let mut candidate =
             importer.build_candidate(tip, &view, clock::now(), ReadPurpose::Changed).await?;
@@ -353,7 +358,9 @@ impl UnitSync {
             return Ok(());
         }
         tracing::info!(event = "commit seen", source = unit.name, commit = %tip);
-        importer.apply_candidate(&view, candidate, first, Webhooks::Required).await.map(drop)
+        candidate.dropped = dropped;
+        let candidate = importer.without_finished_hooks(&view, candidate).await?;
+        importer.apply_candidate(&view, candidate, Vec::new(), Webhooks::Required).await.map(drop)
     }
 }
 

@@ -61,7 +61,7 @@ pub(crate) fn verify_commit(
 
 /// The relation of a tip to the applied commit. The applied commit may be gone from the remote and
 /// from the mirror: then the tip does not descend from it.
-pub(crate) fn descent(reader: &Reader, head: &CommitId, tip: &CommitId) -> Descent {
+fn descent(reader: &Reader, head: &CommitId, tip: &CommitId) -> Descent {
     match (reader.contains(tip, head), reader.contains(head, tip)) {
         (Ok(true), _) => Descent::Follows,
         (_, Ok(true)) => Descent::Older,

@@ -49,8 +49,12 @@ pub fn vet(
     )?;
     let mut state = EmptyCluster::new(namespaces, now)?;
     let spec = GitSourceSpec { path: root.to_owned(), ..GitSourceSpec::default() };
-    let input =
-        CandidateInput { rendered: &known, verification: Verification::default(), seen_at: now };
+    let input = CandidateInput {
+        rendered: &known,
+        verification: Verification::default(),
+        trailers: None,
+        seen_at: now,
+    };
     let view = state.state.view().clone();
     let found =
         candidate(&worktree.reader()?, &view, MAIN_SOURCE, &spec, input, &ReadPurpose::Plan)?;

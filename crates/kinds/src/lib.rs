@@ -90,11 +90,11 @@ pub use core::{
     volume_source::nfs_host,
 };
 pub use mainstay_io::{
-    API_VERSION, Commit, CommitChanges, CommitFailure, CommitHold, CommitPurpose, CommitRollout,
-    CommitSpec, CommitState, CommitStatus, CommitTimings, Freeze, FreezeSpec, GROUP, GitReference,
-    GitSource, GitSourceJudged, GitSourceSpec, GitSourceStatus, NoticeKind, OnFailure,
-    PathDeadline, PruneSpec, RestoredVolume, RevertState, RolloutState, UnpushedCommit,
-    UnpushedCommits, VerifyMode, VerifySpec,
+    API_VERSION, BlockedRollback, Commit, CommitChanges, CommitFailure, CommitHold, CommitPurpose,
+    CommitRollout, CommitSpec, CommitState, CommitStatus, CommitTimings, DroppedCommit, Freeze,
+    FreezeSpec, GROUP, GitReference, GitSource, GitSourceJudged, GitSourceSpec, GitSourceStatus,
+    NoticeKind, OnFailure, PathDeadline, PruneSpec, RestoredVolume, RevertState, RolloutState,
+    UnpushedCommit, UnpushedCommits, VerifyMode, VerifySpec,
     commit_counts::{COMMIT_SECONDS, CommitTally},
     order::{
         Apply, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault, order, order_faults,

@@ -2,7 +2,7 @@
 //! branch.
 
 use controllers::{recall::PreviousCluster, survivors::Patience};
-use model::{RequestId, Timestamp};
+use model::{CommitName, RequestId, Timestamp};
 use state::{Entry, Outcome, Refusal, State, View};
 
 /// The State of a new cluster that resumes from `view` and waits `return_seconds` for the nodes of
@@ -33,6 +33,13 @@ pub fn recall(recalled: &mut PreviousCluster, path: &str, bytes: &[u8]) {
     if path.starts_with("nodes/") {
         if let Some(node) = report::NodeFile::read(bytes) {
             recalled.put_node(&node.summary.name, &node.pod_range, node.summary.ready);
+        }
+    } else if let Some(name) = path.strip_prefix("commits/") {
+        let name = name.strip_suffix(".yaml").and_then(CommitName::parse);
+        if let Some((name, commit)) = name.zip(report::CommitFile::read(bytes))
+            && let Some(admitted_at) = commit.admitted_at()
+        {
+            recalled.put_commit(&name, admitted_at, commit.timings.healthy.is_some());
         }
     } else if let Some(object) = report::ObjectFile::read(bytes)
         && let (Some(service), "Service") = (&object.service, object.kind.as_str())

@@ -39,10 +39,7 @@ pub use kustomize::{
     render_kustomization, render_within, selector_labels,
 };
 pub use manifests::{Manifests, Options};
-pub use prune::{
-    Deletions, NAMING_TRAILER, PruneOptions, TRAILER, approval, deletion_of, prune_guard,
-    without_approval_advice,
-};
+pub use prune::{Deletions, NAMING_TRAILER, PruneOptions, TRAILER, approval, prune_guard};
 pub use yaml::{BYTES_MAX, documents};
 
 use model::{Key, Object, Problem};

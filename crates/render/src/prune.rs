@@ -74,7 +74,7 @@ pub fn prune_guard(
             None => PRECIOUS.contains(&key.kind.kind.as_str()).then_some("all it holds"),
         };
         if let Some((key, contents)) = gone.iter().find_map(|key| Some((key, contents(key)?))) {
-            return refuse(format!("{}{contents}: {ask}", deletion_of(key)));
+            return refuse(format!("the commit deletes {key} and {contents}: {ask}"));
         }
         let many =
             gone.len() > options.count_free && gone.len() * 100 > owned * options.share_percent_max;
@@ -89,11 +89,6 @@ pub fn prune_guard(
     super::apply_order(&mut gone);
     gone.reverse();
     Ok(gone)
-}
-
-/// The prefix of the message that rejects a commit for deleting an object with data.
-pub fn deletion_of(key: &Key) -> String {
-    format!("the commit deletes {key} and ")
 }
 
 /// Whether the trailers approve deleting data; if not, a hint on how to approve it.
@@ -115,12 +110,6 @@ fn approval_advice(trailers: &[(String, String)]) -> String {
     }
 }
 
-/// A message about an unapproved deletion without its advice, which depends on the trailers.
-pub fn without_approval_advice(message: &str) -> &str {
-    let starts = [": if that is intended, add", ": the trailer says \""];
-    starts.iter().filter_map(|start| message.find(start)).min().map_or(message, |at| &message[..at])
-}
-
 fn is_named(key: &Key, trailers: &[(String, String)]) -> bool {
     let path = key.to_path();
     let mut named = trailers.iter().filter(|(name, _)| name.eq_ignore_ascii_case(NAMING_TRAILER));
@@ -137,17 +126,4 @@ fn approved(trailers: &[(String, String)]) -> bool {
 fn answers(trailers: &[(String, String)]) -> impl Iterator<Item = &str> {
     let ours = trailers.iter().filter(|(name, _)| name.eq_ignore_ascii_case(TRAILER));
     ours.map(|(_, value)| value.trim())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn deletion_is_recognized_with_either_advice() {
-        for trailers in [vec![], vec![(TRAILER.to_owned(), "maybe".to_owned())]] {
-            let message = format!("the commit deletes a: {}", approval_advice(&trailers));
-            assert_eq!(without_approval_advice(&message), "the commit deletes a");
-        }
-    }
 }

@@ -94,6 +94,21 @@ pub fn claims(view: &View) -> Vec<ClaimLine> {
     lines
 }
 
+/// The PVCs that were created again after a commit had deleted them, while their earlier data is
+/// still in the trash; each with a statement about it.
+pub(super) fn replaced_data(view: &View) -> impl Iterator<Item = (Key, String)> {
+    trash(view).into_iter().filter(|line| !line.deleted_by.is_empty()).filter_map(|line| {
+        let ClaimLine { namespace, claim, node, deleted_by, .. } = &line;
+        let key = Key::of::<PersistentVolumeClaim>(namespace, claim);
+        let volume = view.get::<PersistentVolumeClaim>(namespace, claim)?.spec.as_ref()?.volume_name.as_ref()?;
+        let message = format!(
+            "started empty: the data that {deleted_by:.7} deleted is in the trash of node {node}; to \
+             get it back, stop its pods and run `mainstay volume undelete {claim} --namespace {namespace}`"
+        );
+        (!volume.ends_with(&line.folder)).then_some((key, message))
+    })
+}
+
 fn trash(view: &View) -> Vec<ClaimLine> {
     let mut lines = Vec::new();
     for (object, node) in view.list::<Node>(None) {

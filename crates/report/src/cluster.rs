@@ -295,7 +295,7 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
         reason: status.reason,
         message: status.message,
         problems: status.problems,
-        warnings: [super::rollbacks::warnings(view), status.warnings].concat(),
+        warnings: [super::rollbacks::warnings(view, &status.warnings), status.warnings].concat(),
         running: running(view).map(summary),
         unhealthy: unhealthy(view, |_| true),
         counts: counts(view),

@@ -196,6 +196,19 @@ pub struct CommitFile {
     pub warnings: Vec<Problem>,
 }
 
+impl CommitFile {
+    /// When the commit was accepted, if it was.
+    pub fn admitted_at(&self) -> Option<model::Timestamp> {
+        let at: k8s_openapi::jiff::Timestamp = self.timings.admitted.as_ref()?.parse().ok()?;
+        Some(model::Timestamp(at.as_millisecond()))
+    }
+
+    /// Parses the file; `None` if it has another form.
+    pub fn read(bytes: &[u8]) -> Option<Self> {
+        serde_yaml::from_slice(bytes).ok()
+    }
+}
+
 /// When a commit reached each stage (RFC 3339).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -278,7 +291,7 @@ pub(super) fn unexported(view: &View) -> u64 {
 pub fn is_remembered(path: &str) -> bool {
     let mut parts = path.split('/');
     match parts.next() {
-        Some("nodes") => true,
+        Some("nodes" | "commits") => true,
         Some("objects") => parts.nth(1).is_some_and(|name| name.starts_with("Service-")),
         _ => false,
     }

@@ -111,13 +111,13 @@ fn a_workload_that_is_down_comes_first_even_after_a_rejected_commit() {
 fn a_wait_does_not_succeed_while_a_workload_of_a_healthy_commit_is_down() {
     let mut cluster = cluster();
     let commit = CommitName::new(MAIN_SOURCE, &CommitId::parse(FIRST).unwrap());
-    assert_eq!(wait_on(cluster.state.view(), &commit, false).outcome, WaitOutcome::Healthy);
+    assert_eq!(wait_on(cluster.state.view(), &commit, None).outcome, WaitOutcome::Healthy);
     let mut web = cluster.state.view().object(&key("Deployment.apps/shop/web")).unwrap().value();
     (web["status"]["readyReplicas"], web["status"]["availableReplicas"]) = (0.into(), 0.into());
     web["status"]["conditions"][0]["status"] = "False".into();
     cluster.put(&web);
     cluster.pod("web-1", "web-1-2", None, unscheduled_status());
-    let report = wait_on(cluster.state.view(), &commit, false);
+    let report = wait_on(cluster.state.view(), &commit, None);
     assert_eq!(report.outcome, WaitOutcome::Pending);
     assert!(report.message.starts_with("Deployment shop/web is down (0/2)"), "{}", report.message);
 }
@@ -397,11 +397,11 @@ fn a_claim_whose_deletion_waits_for_its_pod_is_a_warning() {
     let mut claim = object("v1", "PersistentVolumeClaim", "data", spec, json!({}));
     claim["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection"]);
     cluster.put(&claim);
-    assert_eq!(rollbacks::warnings(cluster.state.view()), []);
+    assert_eq!(rollbacks::warnings(cluster.state.view(), &[]), []);
     let key = key("PersistentVolumeClaim/shop/data");
     let delete = Op::Delete { key, uid: String::new(), grace_seconds: None };
     cluster.run(Command::Write(vec![delete]));
-    let warnings = rollbacks::warnings(cluster.state.view());
+    let warnings = rollbacks::warnings(cluster.state.view(), &[]);
     assert!(
         warnings[0].message.starts_with("PersistentVolumeClaim shop/data will be deleted when")
     );

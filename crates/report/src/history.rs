@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use kinds::{Commit, CommitChanges, CommitFailure, CommitState};
+use kinds::{BlockedRollback, Commit, CommitChanges, CommitFailure, CommitState};
 use model::{CommitId, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -59,6 +59,9 @@ pub struct CommitLine {
     /// The failure of the rollout, after which the cluster returned to an earlier commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<CommitFailure>,
+    /// The rollback that waits for a person to decide, if the rollout failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked_rollback: Option<BlockedRollback>,
 }
 
 /// Every commit of a source that the cluster has seen, the newest first.
@@ -109,5 +112,6 @@ fn line(id: &CommitId, commit: &Commit, running: bool) -> CommitLine {
         parents: spec.parents.clone(),
         steps: steps(commit),
         failure: status.failure.clone(),
+        blocked_rollback: status.pending_rollback().cloned(),
     }
 }

@@ -853,6 +853,13 @@ pub const METRICS: &[Metric] = &[
         "Commits rolled back after a failed rollout, in commits",
     ),
     of(
+        State,
+        Gauge,
+        "mainstay_rollback_blocked",
+        &["source", "commit", "object"],
+        "A failed commit whose rollback waits for a person, with the object that prevents it, always 1",
+    ),
+    of(
         Server,
         Gauge,
         "mainstay_settings_mismatch",

@@ -2,12 +2,30 @@
 //! unavailable.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use model::{Key, Object, Problem};
+use kinds::{BlockedRollback, Commit};
+use model::{CommitName, Key, Object, Problem};
 use state::{MAIN_SOURCE, View};
 
-/// Warnings about unpushed commits, retained objects, and PVCs pending deletion.
-pub(super) fn warnings(view: &View) -> Vec<Problem> {
-    let mut messages = Vec::new();
+use super::claims::replaced_data;
+
+/// The rollbacks of all sources that wait for a person to decide.
+pub(super) fn pending(view: &View) -> impl Iterator<Item = (CommitName, &BlockedRollback)> {
+    view.list::<Commit>(None).filter_map(|(object, commit)| {
+        let blocked = commit.status.pending_rollback()?;
+        Some((CommitName::parse(&object.key().name)?, blocked))
+    })
+}
+
+/// Warnings about blocked rollbacks, unpushed and dropped commits, retained objects, and PVCs that
+/// lose or have lost their data; without those that are `shown` already.
+pub(super) fn warnings(view: &View, shown: &[Problem]) -> Vec<Problem> {
+    let of_source = |source: &str, message: &dyn std::fmt::Display| match source {
+        MAIN_SOURCE => message.to_string(),
+        source => format!("source {source}: {message}"),
+    };
+    let blocked = pending(view).map(|(name, blocked)| of_source(&name.source, &blocked.message));
+    let mut messages: Vec<String> = blocked.collect();
+    messages.retain(|message| shown.iter().all(|warning| warning.message != *message));
     for (source, head) in view.heads() {
         let Some(status) = view.commit_of(source, &head.commit).map(|c| &c.status) else {
             continue;
@@ -23,6 +41,7 @@ pub(super) fn warnings(view: &View) -> Vec<Problem> {
                 messages.push(format!("{id}{of} ({subject}) is applied but not pushed yet{why}"));
             }
         }
+        messages.extend(status.dropped.iter().map(|dropped| of_source(source, dropped)));
         let retained = status.retained.iter().filter_map(|path| Key::parse(path).ok());
         for key in retained.filter(|key| view.object(key).is_some() && view.origin(key).is_none()) {
             messages.push(format!(
@@ -41,5 +60,6 @@ pub(super) fn warnings(view: &View) -> Vec<Problem> {
             claim.key()
         ));
     }
+    messages.extend(replaced_data(view).map(|(claim, message)| format!("{claim} {message}")));
     messages.into_iter().map(|message| Problem { message, ..Problem::default() }).collect()
 }

@@ -146,6 +146,10 @@ fn commits(view: &View, now: Timestamp, out: &mut Vec<Sample>) {
         let count = number(unpushed.map_or(0, |unpushed| unpushed.commits.len() as u64));
         out.push(Sample::new("mainstay_source_unpushed_commits", &[source], count));
     }
+    for (name, blocked) in super::rollbacks::pending(view) {
+        let labels = [name.source.as_str(), name.id.short(), &blocked.object];
+        out.push(Sample::new("mainstay_rollback_blocked", &labels, flag(true)));
+    }
     // Units have no remote of their own: their source shows whether the remote is reachable.
     let sources = view.list::<GitSource>(None).filter(|(_, source)| source.parent().is_none());
     for (object, source) in sources {

@@ -747,8 +747,9 @@ fn metric_names_are_sorted_and_unique_and_counters_end_in_total() {
 #[test]
 fn wait_resolves_with_the_outcome_of_the_commit_or_a_descendant() {
     let id = |text| CommitName::parse(text).unwrap();
-    let on = |cluster: &Cluster, text, follows| {
-        let report = wait_on(cluster.state.view(), &id(text), follows);
+    let on = |cluster: &Cluster, text, is_carried: bool| {
+        let carrier = is_carried.then(|| id(FIRST));
+        let report = wait_on(cluster.state.view(), &id(text), carrier.as_ref());
         (report.outcome, report.by, report.waiting.len())
     };
     let mut cluster = Cluster::web();
@@ -770,7 +771,7 @@ fn wait_resolves_with_the_outcome_of_the_commit_or_a_descendant() {
     });
     cluster.commit_status(SECOND, degraded);
     cluster.pod("web-1", "web-1-9", None, unscheduled_status());
-    let report = wait_on(cluster.state.view(), &id(SECOND), false);
+    let report = wait_on(cluster.state.view(), &id(SECOND), None);
     expect![[r#"
         commit: 1a2b3c4000000000000000000000000000000002
         outcome: Failed

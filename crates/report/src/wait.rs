@@ -26,7 +26,7 @@ pub enum WaitOutcome {
     Pending,
     /// The commit, or a later commit, is healthy.
     Healthy,
-    /// The commit was rejected or failed, or a later commit replaced it and failed.
+    /// The commit was rejected, failed or was reverted, or a later commit replaced it and failed.
     Failed,
 }
 
@@ -52,13 +52,14 @@ pub struct WaitReport {
     pub waiting: Vec<String>,
 }
 
-/// The state of a wait for `commit`. `follows` says whether the head of the source contains
-/// `commit` although the cluster has not seen `commit` itself (it was pushed together with later
-/// commits): Git knows that, a View does not.
-pub fn wait_on(view: &View, commit: &CommitName, follows: bool) -> WaitReport {
+/// The state of a wait for `commit`. `carrier` is the later commit with which it was applied, if it
+/// was pushed together with others: Git knows that, a View does not.
+pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -> WaitReport {
     let wanted = view.commit(commit);
+    let decisive = decisive(view, commit, carrier);
+    let rollout = decisive.and_then(|decisive| decisive.status.rollout.as_ref()).map(|r| r.state);
     let head = running_of(view, &commit.source)
-        .filter(|head| follows || wanted.is_some_and(|a| !is_before(head, a)));
+        .filter(|head| carrier.is_some() || wanted.is_some_and(|a| !is_before(head, a)));
     let mut report = match (wanted, head) {
         (Some(wanted), _) if has_failed(wanted) => report_of(wanted, WaitOutcome::Failed),
         (Some(wanted), _) if wanted.status.state == CommitState::Healthy => {
@@ -75,6 +76,19 @@ pub fn wait_on(view: &View, commit: &CommitName, follows: bool) -> WaitReport {
             ..WaitReport::default()
         },
     };
+    match (decisive, rollout) {
+        _ if wanted.is_some_and(has_failed) => {}
+        (Some(decisive), Some(RolloutState::Failed)) => {
+            report = report_of(decisive, WaitOutcome::Failed);
+        }
+        _ if let Some(reverted) = reverted(view, commit, carrier) => report = reverted,
+        (Some(decisive), Some(RolloutState::Progressing))
+            if report.outcome == WaitOutcome::Healthy =>
+        {
+            report = report_of(decisive, WaitOutcome::Pending);
+        }
+        _ => {}
+    }
     let is_by_head =
         || view.head_of(&commit.source).map(|head| head.commit.to_string()) == report.by;
     if report.outcome == WaitOutcome::Healthy
@@ -99,13 +113,13 @@ fn first_down(view: &View, source: &str) -> Option<HealthLine> {
     unhealthy(view, is_own).into_iter().find(HealthLine::is_down)
 }
 
-/// The state of a wait for only the rollout of `commit`. `carrier` is the later commit with which
-/// it was applied, if it was pushed together with others.
-pub fn wait_on_rollout(
-    view: &View,
+/// The commit whose rollout decides that of `commit`: the one with which it was applied, or a later
+/// one that changed its workloads again before they were ready.
+fn decisive<'a>(
+    view: &'a View,
     commit: &CommitName,
     carrier: Option<&CommitName>,
-) -> WaitReport {
+) -> Option<&'a Commit> {
     let successor = |earlier: &&Commit| {
         let rollout =
             earlier.status.rollout.as_ref().filter(|r| r.state == RolloutState::Superseded)?;
@@ -113,13 +127,48 @@ pub fn wait_on_rollout(
             view.commit_of(&commit.source, &CommitId::parse(rollout.superseded_by.as_deref()?)?);
         later.filter(|later| is_before(earlier, later))
     };
-    let first = view.commit(carrier.unwrap_or(commit));
-    let decisive = std::iter::successors(first, successor).last();
+    std::iter::successors(view.commit(carrier.unwrap_or(commit)), successor).last()
+}
+
+/// The report for a commit that was reverted since it was last applied, by itself or with its
+/// merge.
+fn reverted(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -> Option<WaitReport> {
+    let applied = view.commit(carrier.unwrap_or(commit))?;
+    let applied_at = applied.status.timings.admitted_at?;
+    let merge = carrier.filter(|_| applied.spec.parents.len() > 1);
+    let is_meant = |id: &String| {
+        merge.into_iter().chain([commit]).any(|name| name.id.as_str().starts_with(id.as_str()))
+    };
+    let (name, ..) = view.commits_of(&commit.source).find(|(.., later)| {
+        later.status.timings.admitted_at >= Some(applied_at)
+            && later.status.rollout.iter().flat_map(|rollout| &rollout.reverts).any(is_meant)
+    })?;
+    Some(WaitReport {
+        commit: commit.id.to_string(),
+        outcome: WaitOutcome::Failed,
+        message: format!("{} was reverted by {}", commit.id.short(), name.id.short()),
+        by: Some(name.id.to_string()),
+        ..WaitReport::default()
+    })
+}
+
+/// The state of a wait for only the rollout of `commit`; `carrier` as for [`wait_on`].
+pub fn wait_on_rollout(
+    view: &View,
+    commit: &CommitName,
+    carrier: Option<&CommitName>,
+) -> WaitReport {
+    let decisive = decisive(view, commit, carrier);
     let Some((decisive, rollout)) = decisive.and_then(|c| Some((c, c.status.rollout.as_ref()?)))
     else {
         // The commit is unknown, rejected or held, or an earlier release applied it.
-        return wait_on(view, commit, carrier.is_some());
+        return wait_on(view, commit, carrier);
     };
+    if rollout.state != RolloutState::Failed
+        && let Some(reverted) = reverted(view, commit, carrier)
+    {
+        return reverted;
+    }
     let (outcome, text) = match rollout.state {
         RolloutState::Complete => (WaitOutcome::Healthy, "is complete".to_owned()),
         RolloutState::Progressing if rollout.message.is_empty() => {
@@ -172,6 +221,9 @@ fn report_of(commit: &Commit, outcome: WaitOutcome) -> WaitReport {
     message += &reason_beside(status.state, &status.reason);
     if !status.message.is_empty() {
         message += &format!(": {}", status.message);
+    }
+    if let Some(blocked) = status.pending_rollback().filter(|b| !message.ends_with(&b.message)) {
+        message += &format!("; {}", blocked.message);
     }
     WaitReport {
         outcome,

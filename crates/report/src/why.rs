@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::View;
 
-use super::{cluster::short, files::pod_line, history::state_word};
+use super::{claims::replaced_data, cluster::short, files::pod_line, history::state_word};
 
 /// Maximum pods explained per workload; the others can be queried with their own `why`.
 const PODS_MAX: usize = 20;
@@ -64,6 +64,18 @@ pub fn why(
     for link in &chain {
         steps.push(about(view, link));
         warnings(view, link, &mut steps);
+    }
+    let is_concerned = |claim: &Key| {
+        let pods =
+            pods_of(view, object).into_iter().filter_map(|pod| pod.view::<Pod>()?.spec.as_ref());
+        let mut claims = pods.flat_map(|spec| spec.volumes.iter().flatten());
+        let is_claim =
+            |name: &String| claim.namespace == key.namespace && claim.name == name.as_str();
+        claim == key
+            || claims.any(|v| v.persistent_volume_claim.iter().any(|c| is_claim(&c.claim_name)))
+    };
+    for (claim, says) in replaced_data(view).filter(|(claim, _)| is_concerned(claim)) {
+        steps.push(step(&claim.kind.kind, format!("{}/{}", claim.namespace, claim.name), says));
     }
     origin(view, chain.last().unwrap_or(&object), &mut steps);
     Some(steps)

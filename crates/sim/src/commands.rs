@@ -161,18 +161,8 @@ impl Stage {
 
     /// Commits the files and pushes. `message` may have trailers after ` | `.
     pub(super) fn commit(&mut self, name: &str, message: &str) {
-        let (subject, trailers) = match message.strip_prefix("| ") {
-            Some(trailers) => ("", trailers),
-            None => message.split_once(" | ").unwrap_or((message, "")),
-        };
-        let subject = if subject.is_empty() { name } else { subject };
-        let trailers = trailers.replace(" | ", "\n");
-        let message = match trailers.trim() {
-            "" => format!("{subject}\n"),
-            trailers => format!("{subject}\n\n{trailers}\n"),
-        };
         let tree = self.tree.clone();
-        self.commit_tree(name, tree, &message);
+        self.commit_tree(name, tree, &commit_message(name, message));
     }
 
     pub(super) fn commit_tree(&mut self, name: &str, tree: Tree, message: &str) -> CommitId {
@@ -295,6 +285,20 @@ impl Stage {
             }
         }
         Ok(())
+    }
+}
+
+/// The message of the commit `name`, from an optional subject and trailers after ` | `.
+pub(super) fn commit_message(name: &str, message: &str) -> String {
+    let (subject, trailers) = match message.strip_prefix("| ") {
+        Some(trailers) => ("", trailers),
+        None => message.split_once(" | ").unwrap_or((message, "")),
+    };
+    let subject = if subject.is_empty() { name } else { subject };
+    let trailers = trailers.replace(" | ", "\n");
+    match trailers.trim() {
+        "" => format!("{subject}\n"),
+        trailers => format!("{subject}\n\n{trailers}\n"),
     }
 }
 

@@ -39,7 +39,7 @@ pub enum Defect {
     ApprovedRollback,
     /// A rollback restores all files of the commit before the failed one.
     WholeRollback,
-    /// A rollback excludes nothing, and is applied without being validated.
+    /// A rollback restores all files, and is applied without being validated.
     UncheckedRollback,
     /// A status commit is pushed without checking whether it is already on the branch.
     SecondStatus,

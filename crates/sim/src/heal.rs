@@ -37,6 +37,8 @@ impl Stage {
         }
         self.tree.remove("bad.yaml");
         self.deploy("web", &["image=web:9", "replicas=2"]);
+        self.commit("repairs", "");
+        // The trailers of an empty commit also apply to the rejected commits below it.
         self.commit("peace", "peace | Prune-Approved: yes | Deploy-Deadline: 5m");
         self.world.expect_health();
         self.world.examine_claim_data();

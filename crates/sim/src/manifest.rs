@@ -273,6 +273,20 @@ pub(super) fn service(name: &str, words: &ObjectOptions) -> Value {
     json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata(name), "spec": spec })
 }
 
+/// A Deployment, and a kustomization that generates its ConfigMap. Words as for a Deployment, and
+/// `level`, the value in the ConfigMap.
+pub(super) fn generated(name: &str, words: &ObjectOptions) -> (Value, Value) {
+    let config = format!("{name}-settings");
+    let level = format!("level={}", words.get("level").map_or("0", String::as_str));
+    let kustomization = json!({
+        "namespace": "default", "resources": ["deployment.yaml"],
+        "configMapGenerator": [{ "name": config, "literals": [level] }],
+    });
+    let mut words = words.clone();
+    words.insert("config".to_owned(), config);
+    (deployment(name, &words), kustomization)
+}
+
 /// A PVC. Words: `size`, `class`, `mode`.
 pub(super) fn claim(name: &str, words: &ObjectOptions) -> Value {
     let word = |key: &str, or: &str| words.get(key).cloned().unwrap_or_else(|| or.to_owned());

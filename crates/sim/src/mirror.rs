@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use delivery::{
     intake,
-    repository::{GitCommit, Repository, RepositoryError},
+    repository::{FileMerge, GitCommit, Repository, RepositoryError, RepositoryView},
 };
 use model::{CommitId, FileChanges, FileSource, Key};
 use render::{
@@ -26,6 +26,16 @@ pub(super) struct Mirror<'a> {
 }
 
 impl World {
+    /// Runs a function of `delivery` on the repository of a source.
+    pub(super) fn for_source<T>(
+        &mut self,
+        view: &View,
+        source: &str,
+        work: impl FnOnce(&mut RepositoryView<'_>) -> T,
+    ) -> T {
+        work(&mut RepositoryView { git: &mut Mirror { world: self, view, source }, view, source })
+    }
+
     /// Renders the manifests below a directory of a tree.
     pub(super) fn render(&mut self, tree: &Tree, directory: &str) -> (Manifests, Layout) {
         let files = manifests(tree, directory);
@@ -65,15 +75,26 @@ impl Mirror<'_> {
 
 impl Repository for Mirror<'_> {
     fn commit(&mut self, id: &CommitId) -> Result<GitCommit, RepositoryError> {
-        let facts = self.world.repository.facts(self.source, id, self.world.now);
-        let facts = facts.ok_or_else(|| RepositoryError(format!("no commit {id}")))?;
-        let parent = facts.spec.parents.first().and_then(|parent| CommitId::parse(parent));
+        let stored = self.world.repository.get(id);
+        let stored = stored.ok_or_else(|| RepositoryError(format!("no commit {id}")))?;
+        let (subject, body) = stored.message.split_once('\n').unwrap_or((&stored.message, ""));
         Ok(GitCommit {
-            id: facts.commit,
-            parent,
-            subject: facts.spec.subject,
-            trailers: facts.trailers,
+            id: id.clone(),
+            parents: stored.parents().cloned().collect(),
+            subject: subject.to_owned(),
+            body: body.to_owned(),
+            trailers: self.world.repository.trailers_of(id),
         })
+    }
+
+    fn commits_between(
+        &mut self,
+        base: &CommitId,
+        tip: &CommitId,
+        limit: usize,
+    ) -> Result<Option<Vec<GitCommit>>, RepositoryError> {
+        let ids = self.world.repository.between(base, tip);
+        ids.iter().take(limit).map(|id| self.commit(id)).collect::<Result<_, _>>().map(Some)
     }
 
     fn contains(&mut self, later: &CommitId, earlier: &CommitId) -> Result<bool, RepositoryError> {
@@ -97,7 +118,7 @@ impl Repository for Mirror<'_> {
         base: &CommitId,
         ours: &CommitId,
         theirs: &CommitId,
-    ) -> Result<Option<Vec<u8>>, RepositoryError> {
+    ) -> Result<FileMerge, RepositoryError> {
         let lines = |id| {
             let lines =
                 self.tree(id)?.get(path).map(|bytes| bytes.split_inclusive(|b| *b == b'\n'));
@@ -105,16 +126,14 @@ impl Repository for Mirror<'_> {
         };
         let (base, ours, theirs) = (lines(base)?, lines(ours)?, lines(theirs)?);
         if base.len() != ours.len() || base.len() != theirs.len() {
-            return Ok(None);
+            return Ok(FileMerge::Conflict);
         }
-        let merged = base.iter().zip(&ours).zip(&theirs).map(|((base, ours), theirs)| {
-            if ours == base {
-                Some(*theirs)
-            } else {
-                (theirs == base || theirs == ours).then_some(*ours)
-            }
-        });
-        Ok(merged.collect::<Option<Vec<_>>>().map(|lines| lines.concat()))
+        let (mut content, mut has_conflicts) = (Vec::new(), false);
+        for ((base, ours), theirs) in base.iter().zip(&ours).zip(&theirs) {
+            has_conflicts |= ours != base && theirs != base && theirs != ours;
+            content.extend_from_slice(if ours == base { theirs } else { ours });
+        }
+        Ok(if has_conflicts { FileMerge::Partial(content) } else { FileMerge::Clean(content) })
     }
 
     fn scratch(

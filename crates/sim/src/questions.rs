@@ -45,12 +45,29 @@ impl Stage {
             ("data", []) => self.world.describe_claim_data(view),
             ("services", []) => services(view),
             ("history", []) => history(view),
+            ("outcome", [name]) => self.outcome(view, name)?,
             ("nodes?", []) => nodes(view),
             ("why", [name]) => self.why(view, name)?,
             ("describe", ["pod", name]) => self.describe(view, name)?,
             ("get", [kind, name]) => get(view, kind, name)?,
             _ => return Err(format!("no such command: {keyword} {}", rest.join(" "))),
         })
+    }
+
+    /// What `mainstay wait` and `mainstay wait --rollout` report for a commit.
+    fn outcome(&self, view: &View, name: &str) -> Result<String, String> {
+        let commit = model::CommitName::new(MAIN_SOURCE, &self.commit_id(name)?);
+        let applied = view.commits_of(MAIN_SOURCE);
+        let applied =
+            applied.filter_map(|(name, _, c)| Some((c.status.timings.admitted_at?, name)));
+        let first =
+            applied.filter(|(_, name)| self.world.repository.contains(&name.id, &commit.id));
+        let carrier =
+            first.min_by_key(|(at, _)| *at).map(|(_, name)| name).filter(|name| *name != commit);
+        let line =
+            |report: report::WaitReport| format!("{:?}: {}\n", report.outcome, report.message);
+        let reports = [report::wait_on, report::wait_on_rollout];
+        Ok(reports.map(|wait| line(wait(view, &commit, carrier.as_ref()))).concat())
     }
 
     fn containers(&self) -> String {

@@ -335,11 +335,28 @@ impl RandomRun {
         let approval = self.one_of(&["", " | Prune-Approved: yes"]);
         // Without a deadline, a StatefulSet fails only after most runs have ended.
         let deadline = if self.is_stateful { " | Deploy-Deadline: 15s" } else { "" };
-        self.perform(format!("commit {name} change{approval}{deadline}"));
+        self.publish(&name, &format!("change{approval}{deadline}"));
         if self.draw(4) == 0 {
             // A user writes with kubectl before the leader has seen the push.
             self.perform(format!("config notes level={}", self.commits));
             self.perform(format!("write w{}", self.commits));
+        }
+    }
+
+    /// Pushes the working copy as the commit `name`: by itself, through a merge with its parents in
+    /// either order, or followed by another commit before the next fetch.
+    fn publish(&mut self, name: &str, message: &str) {
+        let start = format!("c{}", self.commits.saturating_sub(1 + self.draw(2) as u32));
+        let choice = self.draw(8);
+        if choice < 2 && self.stage.commit_id(&start).is_ok() {
+            let how = if choice == 0 { "merge" } else { "pull" };
+            self.perform(format!("branch b{} from {start} {message}", self.commits));
+            return self.perform(format!("{how} b{} as {name}", self.commits));
+        }
+        self.perform(format!("commit {name} {message}"));
+        if choice == 2 {
+            self.edit();
+            self.perform(format!("commit d{} {message}", self.commits));
         }
     }
 

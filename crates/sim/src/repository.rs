@@ -56,7 +56,15 @@ pub(super) struct StoredCommit {
     pub(super) tree: Tree,
     pub(super) message: String,
     pub(super) parent: Option<CommitId>,
+    /// The second parent of a merge.
+    pub(super) merged: Option<CommitId>,
     pub(super) at: Timestamp,
+}
+
+impl StoredCommit {
+    pub(super) fn parents(&self) -> impl Iterator<Item = &CommitId> {
+        self.parent.iter().chain(&self.merged)
+    }
 }
 
 /// One commit of the status branch.
@@ -120,13 +128,12 @@ impl History for Repository {
     type Error = Infallible;
 
     fn read(&self, commit: &CommitId) -> Result<(Vec<CommitId>, String), Infallible> {
-        let read = |one: &StoredCommit| (one.parent.iter().cloned().collect(), one.message.clone());
+        let read = |one: &StoredCommit| (one.parents().cloned().collect(), one.message.clone());
         Ok(self.get(commit).map(read).unwrap_or_default())
     }
 
     fn contains(&self, later: &CommitId, earlier: &CommitId) -> bool {
-        std::iter::successors(Some(later), |id| self.get(id)?.parent.as_ref())
-            .any(|id| id == earlier)
+        Repository::contains(self, later, earlier)
     }
 }
 
@@ -170,9 +177,50 @@ impl Repository {
         let spread = |salt: u8| fnv1a_from(fnv1a(&hash.to_le_bytes()), &[salt; 9]);
         let text = format!("{:016x}{:016x}{:08x}", spread(1), spread(2), spread(3) as u32);
         let id = CommitId::parse(&text).unwrap_or_else(|| panic!("{text:?} is 40 digits"));
-        self.commits
-            .insert(id.clone(), StoredCommit { tree, message: message.to_owned(), parent, at });
+        self.commits.insert(
+            id.clone(),
+            StoredCommit { tree, message: message.to_owned(), parent, merged: None, at },
+        );
         id
+    }
+
+    /// Stores a merge commit without moving a branch.
+    pub(super) fn merge(
+        &mut self,
+        tree: Tree,
+        message: &str,
+        [first, second]: [CommitId; 2],
+        at: Timestamp,
+    ) -> CommitId {
+        let id = self.commit(tree, message, Some(first), at);
+        self.commits.entry(id.clone()).and_modify(|commit| commit.merged = Some(second));
+        id
+    }
+
+    /// A commit and its ancestors, each before its parents, without those in `hidden`.
+    fn ancestors<'a>(
+        &'a self,
+        tip: &'a CommitId,
+        mut hidden: BTreeSet<&'a CommitId>,
+    ) -> Vec<&'a CommitId> {
+        let (mut found, mut waiting) = (Vec::new(), vec![(tip, false)]);
+        while let Some((id, has_parents_done)) = waiting.pop() {
+            if has_parents_done {
+                found.push(id);
+            } else if hidden.insert(id) {
+                waiting.push((id, true));
+                waiting
+                    .extend(self.get(id).into_iter().flat_map(|c| c.parents()).map(|p| (p, false)));
+            }
+        }
+        found.reverse();
+        found
+    }
+
+    /// The commits of `base..tip`, each before its parents.
+    pub(super) fn between(&self, base: &CommitId, tip: &CommitId) -> Vec<CommitId> {
+        let hidden = self.ancestors(base, BTreeSet::new()).into_iter().collect();
+        self.ancestors(tip, hidden).into_iter().cloned().collect()
     }
 
     /// A stored commit.
@@ -208,6 +256,7 @@ impl Repository {
         let stored = self.commits.get(id)?;
         let subject = stored.message.lines().next().unwrap_or_default().to_owned();
         Some(Facts {
+            per_commit: Default::default(),
             commit: id.clone(),
             spec: CommitSpec {
                 source: source.to_owned(),
@@ -216,7 +265,7 @@ impl Repository {
                 authored_at: stored.at.0,
                 committed_at: stored.at.0,
                 subject,
-                parents: stored.parent.iter().map(CommitId::to_string).collect(),
+                parents: stored.parents().map(CommitId::to_string).collect(),
                 signed_by: None,
                 bases: BTreeMap::new(),
                 restored_volumes: Vec::new(),
@@ -233,8 +282,7 @@ impl Repository {
 
     /// Whether `later` is `earlier` or descends from it.
     pub(super) fn contains(&self, later: &CommitId, earlier: &CommitId) -> bool {
-        let mut line = std::iter::successors(Some(later), |id| self.get(id)?.parent.as_ref());
-        line.any(|id| id == earlier)
+        later == earlier || self.ancestors(later, BTreeSet::new()).contains(&earlier)
     }
 
     /// Moves the branch forward from `base` to `newest`, as `git::Mirror::deliver` does.
@@ -259,9 +307,8 @@ impl Repository {
 
     /// A commit that two commits on the branch revert.
     pub(super) fn reverted_twice(&self) -> Option<String> {
-        let tip = self.tip.as_ref().and_then(|tip| self.get(tip));
-        let next = |c: &&StoredCommit| c.parent.as_ref().and_then(|id| self.get(id));
-        let branch = std::iter::successors(tip, next).flat_map(|c| trailers(&c.message));
+        let commits = self.tip.iter().flat_map(|tip| self.ancestors(tip, BTreeSet::new()));
+        let branch = commits.flat_map(|id| self.trailers_of(id));
         let mut reverted = BTreeSet::new();
         let mut own = branch.filter(|(key, _)| key == REVERT_TRAILER).map(|(_, bad)| bad);
         own.find(|bad| !reverted.insert(bad.clone()))

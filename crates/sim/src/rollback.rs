@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use delivery::{
+    blocked,
+    blocked::Obstacle,
     failure, intake,
     intake::Candidate,
     repository::Repository as _,
@@ -12,10 +14,10 @@ use delivery::{
     unpushed,
     unpushed::PendingPush,
 };
-use kinds::UnpushedCommits;
+use kinds::{DroppedCommit, UnpushedCommits};
 use leader::Verdict;
 use model::{CommitId, CommitName, Problem};
-use state::{Command, View};
+use state::View;
 
 use super::{
     defect::Defect,
@@ -57,42 +59,45 @@ impl World {
 
     /// Rolls back a commit whose rollout failed.
     pub(super) fn roll_back(&mut self, view: &View, bad: &CommitName) -> Result<(), PollError> {
-        let source = bad.source.as_str();
-        let built = rollback::automatic(&mut Mirror { world: self, view, source }, view, bad);
-        let obstacle = match built {
+        let obstacle = match self.for_source(view, &bad.source, |git| rollback::automatic(git, bad))
+        {
             Ok(Some(rollback)) => self.apply_rollback(view, bad, rollback)?,
             Ok(None) => return self.record(failure::overtaken(view, bad)).map_err(not_recorded),
-            Err(RevertError::Impossible(why)) => Some(why),
+            Err(RevertError::Impossible(why)) => {
+                return self.record(failure::abandon(view, bad, &why)).map_err(not_recorded);
+            }
+            Err(RevertError::Blocked(obstacle)) => Some(obstacle),
             Err(RevertError::Repository(error)) => return Err(not_recorded(error)),
         };
-        let Some(why) = obstacle else { return Ok(()) };
-        self.record(failure::abandon(view, bad, &why)).map_err(not_recorded)
+        let Some(obstacle) = obstacle else { return Ok(()) };
+        self.examine_obstacle(view, bad, &obstacle);
+        self.record(blocked::record(view, bad, &obstacle)).map_err(not_recorded)
     }
 
-    /// Checks a rollback and makes it the head; returns the reason if it is not valid.
+    /// Checks a rollback and makes it the head; returns the obstacle if it is not valid.
     fn apply_rollback(
         &mut self,
         view: &View,
         bad: &CommitName,
         mut rollback: Rollback,
-    ) -> Result<Option<String>, PollError> {
+    ) -> Result<Option<Obstacle>, PollError> {
         self.plant_in(view, bad, &mut rollback);
         let name = format!("revert-of-{}", self.story.names.of(bad.id.as_str()));
         let commit = self.commit_rollback(&name, &rollback);
         let candidate = self.take(&bad.source, &commit, view, &Reading::New);
-        let mut candidate =
+        let candidate =
             candidate.ok_or_else(|| not_recorded("the rollback commit no longer exists"))?;
         let is_checked = self.planted != Some(Defect::UncheckedRollback);
         if let Some(problem) = problems_of(view, &candidate).first().filter(|_| is_checked) {
-            return Ok(Some(format!("its revert would be rejected: {problem}")));
+            return Ok(Some(rollback.rejected(problem)));
         }
         let entry = rollback.unpushed(&commit);
         let Some(commits) = unpushed::extended(view, &bad.source, &rollback.parent, entry) else {
-            return Ok(Some(unpushed::too_many()));
+            return Ok(Some(rollback.rejected(&unpushed::too_many())));
         };
-        candidate.warnings.extend(rollback.left_out.iter().cloned());
+        self.examine_rule(view, bad, &rollback, &candidate);
         self.examine_rollback(view, bad, &rollback);
-        let verdict = self.admit_unpushed(view, candidate, commits, Vec::new())?;
+        let verdict = self.admit_unpushed(view, candidate, commits)?;
         self.examine_own_commit(&commit, verdict);
         Ok(None)
     }
@@ -119,12 +124,10 @@ impl World {
         view: &View,
         mut candidate: Candidate,
         commits: UnpushedCommits,
-        mut first: Vec<Command>,
     ) -> Result<Option<Verdict>, PollError> {
         let pack = unpushed::store_pack(&candidate.name(), candidate.commit.as_str().as_bytes());
-        first.extend(pack.map_err(not_recorded)?);
         candidate.unpushed = Some(commits);
-        self.settle_candidate(view, candidate, first)
+        self.settle_candidate(view, candidate, pack.map_err(not_recorded)?)
     }
 
     /// Records the unpushed commits that `tip` contains.
@@ -141,25 +144,26 @@ impl World {
     }
 
     /// Rebases the unpushed commits on a new tip and applies the result, if it is valid. Otherwise
-    /// returns the commands to run first if the tip is accepted alone.
+    /// returns the commits that are dropped if the tip is accepted alone.
     pub(super) fn rebase(
         &mut self,
         source: &str,
         tip: &CommitId,
-    ) -> Result<Option<Vec<Command>>, PollError> {
+    ) -> Result<Option<Vec<DroppedCommit>>, PollError> {
         let view = &self.view().ok_or_else(|| not_recorded("leadership lost"))?;
         let tip_alone = Some(unpushed::all_dropped(view, source, tip));
         if unpushed::of(view, source).is_none_or(|pending| pending.base == tip.as_str()) {
             return Ok(tip_alone);
         }
-        let rebase = unpushed::rebase(&mut Mirror { world: self, view, source }, view, source, tip);
+        let rebase = self.for_source(view, source, |git| unpushed::rebase(git, tip));
         let rebase = rebase.map_err(not_recorded)?;
-        let Some((newest, commits)) = rebase.commits else { return Ok(Some(rebase.events)) };
+        let Some((newest, commits)) = rebase.commits else { return Ok(Some(rebase.dropped)) };
         let candidate = self.take(source, &newest, view, &Reading::Rebased(tip.clone()));
         let is_valid =
             |found: &Candidate| found.held.is_none() && problems_of(view, found).is_empty();
         let Some(candidate) = candidate.filter(is_valid) else { return Ok(tip_alone) };
-        let verdict = self.admit_unpushed(view, candidate, commits, rebase.events)?;
+        let candidate = Candidate { dropped: rebase.dropped, ..candidate };
+        let verdict = self.admit_unpushed(view, candidate, commits)?;
         self.examine_own_commit(&newest, verdict);
         Ok(None)
     }

@@ -15,22 +15,22 @@ impl World {
     /// later cascading deletions through its Namespaces and owners.
     pub(super) fn examine_claims(&mut self, before: &View, after: &View, changes: &[&Change]) {
         for (source, head) in after.heads() {
-            if before.head_of(source).is_some_and(|old| old.commit == head.commit) {
+            let old = before.head_of(source).map(|old| &old.commit);
+            if old == Some(&head.commit) {
                 continue;
             }
-            // A rebased commit is applied with the trailers of the user's commit below it.
-            let unpushed =
-                after.commit_of(source, &head.commit).and_then(|c| c.status.unpushed.as_ref());
-            let base = unpushed.and_then(|unpushed| CommitId::parse(&unpushed.base));
-            let base = base.filter(|base| {
-                !before.head_of(source).is_some_and(|old| {
-                    self.repository.contains(&old.commit, base)
-                        && self.repository.contains(&head.commit, &old.commit)
-                })
-            });
-            let trailers = self.repository.trailers_of(base.as_ref().unwrap_or(&head.commit));
-            let has = |name: &str| trailers.iter().any(|(key, _)| key == name);
-            if has(render::TRAILER) && !has(REVERT_TRAILER) {
+            if old.is_none() && source == state::MAIN_SOURCE {
+                // A new cluster counts its revisions from the beginning.
+                self.data_runs.clear();
+            }
+            self.admitted.insert(CommitName::new(source, &head.commit).to_string(), head.revision);
+            let new = old.map(|old| self.repository.between(old, &head.commit)).unwrap_or_default();
+            let is_approved = |commit: &CommitId| {
+                let trailers = self.repository.trailers_of(commit);
+                let has = |name: &str| trailers.iter().any(|(key, _)| key == name);
+                has(render::TRAILER) && !has(REVERT_TRAILER)
+            };
+            if new.iter().any(is_approved) {
                 let claims = before.list::<PersistentVolumeClaim>(None);
                 let is_spared = |claim: &Object| after.origin(claim.key()).is_some();
                 let approved = claims.map(|(claim, _)| claim).filter(|claim| !is_spared(claim));

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use controllers::{recall::PreviousCluster, survivors::Patience};
-use delivery::{drift, intake, intake::Candidate};
+use delivery::{drift, intake, intake::Candidate, rebuild, trailers};
 use kinds::GitSourceSpec;
 use leader::{CommitSync, CommitSyncWork, RepairWork, Tip, Verdict, poll_after};
 use model::{CommitId, Key};
@@ -185,7 +185,7 @@ impl World {
 
     /// Makes a tip the head of a source, with the unpushed commits on top, or records why not.
     pub(super) fn admit_tip(&mut self, source: &str, tip: &CommitId) -> Result<(), PollError> {
-        let Some(mut first) = self.rebase(source, tip)? else { return Ok(()) };
+        let Some(dropped) = self.rebase(source, tip)? else { return Ok(()) };
         let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
         let now = self.clocks().now;
         let Some(mut candidate) = self.take(source, tip, &view, &Reading::New) else {
@@ -196,8 +196,17 @@ impl World {
             _ => PreviousCluster::default(),
         };
         let patience = Patience::new(now, self.config.timing.node_return_seconds);
-        first.extend(before.await_nodes(&view, patience));
-        self.settle_candidate(&view, candidate, first).map(drop)
+        candidate.dropped = dropped;
+        self.skip_finished_hooks(&view, &mut candidate);
+        self.settle_candidate(&view, candidate, before.await_nodes(&view, patience)).map(drop)
+    }
+
+    /// Skips the hooks that the previous cluster has run for the first commit of a source.
+    pub(super) fn skip_finished_hooks(&mut self, view: &View, candidate: &mut Candidate) {
+        if rebuild::may_skip_hooks(view, candidate) {
+            let source = candidate.spec.source.clone();
+            self.for_source(view, &source, |git| rebuild::skip_finished_hooks(git, candidate));
+        }
     }
 
     /// Stores a rendered commit in State, or the reason why it is rejected.
@@ -228,6 +237,7 @@ impl World {
             leader::recall(&mut before, path, bytes);
         }
         before.give(&mut candidate.wanted, config);
+        candidate.previously_healthy = before.healthy_heads();
         before
     }
 
@@ -241,10 +251,11 @@ impl World {
     ) -> Option<Candidate> {
         let spec = self.spec_of(view, source);
         let mut facts = self.repository.facts(source, commit, self.clocks().now)?;
-        match reading {
-            Reading::New => {}
-            Reading::Again => intake::again(&mut facts),
-            Reading::Rebased(tip) => facts.trailers = self.repository.trailers_of(tip),
+        let tip = if let Reading::Rebased(tip) = reading { tip } else { commit };
+        let combined = self.for_source(view, source, |git| trailers::combine(git, tip)).ok()?;
+        (facts.trailers, facts.per_commit) = (combined.trailers, combined.per_commit);
+        if matches!(reading, Reading::Again) {
+            intake::again(&mut facts);
         }
         let tree = self.repository.get(commit)?.tree.clone();
         let (found, _) = self.render(&tree, &spec.path);

@@ -32,7 +32,11 @@ impl World {
         tip: &CommitId,
     ) -> Result<(), PollError> {
         let gone = || ("ReferenceMissing", format!("there is no commit {tip}"));
-        let tip = self.survey(spec, tip).ok_or_else(gone)?;
+        let mut tip = self.survey(spec, tip).ok_or_else(gone)?;
+        let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
+        let trailers =
+            self.for_source(&view, source, |git| delivery::trailers::of_units(git, &tip));
+        tip.trailers = trailers.map_err(not_recorded)?;
         let mut round = UnitsRound::new(source, tip.clone());
         let mut failed = None;
         loop {
@@ -115,14 +119,16 @@ impl World {
         if is_base && !is_news(view, &unit.name, tip, self.clocks().now) {
             return Ok(());
         }
-        let Some(first) = self.rebase(&unit.name, tip)? else { return Ok(()) };
+        let Some(dropped) = self.rebase(&unit.name, tip)? else { return Ok(()) };
         let Some(mut candidate) = self.take(&unit.name, tip, view, &Reading::New) else {
             return Ok(());
         };
         units::hand_over(&mut candidate, taken);
+        candidate.dropped = dropped;
+        self.skip_finished_hooks(view, &mut candidate);
         match units::is_known(view, &candidate, unit.is_precaution) {
             true => Ok(()),
-            false => self.settle_candidate(view, candidate, first).map(drop),
+            false => self.settle_candidate(view, candidate, Vec::new()).map(drop),
         }
     }
 }

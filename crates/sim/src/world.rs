@@ -13,9 +13,9 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use render::FileResult;
 
 use super::{
-    chat::Chat, clients::Client, coverage::Coverage, defect::Defect, event::SimEvent,
-    history::History, leadership::Leadership, log::Log, machine::Behaviour, node::Node,
-    outages::Outages, repository::Repository, story::Story,
+    chat::Chat, clients::Client, coverage::Coverage, data_run::DataRun, defect::Defect,
+    event::SimEvent, history::History, leadership::Leadership, log::Log, machine::Behaviour,
+    node::Node, outages::Outages, repository::Repository, story::Story,
 };
 
 /// The time at which every simulated story begins: 2026-11-21T00:00:00Z.
@@ -40,6 +40,10 @@ pub(super) struct World {
     pub(super) repository: Repository,
     /// The UIDs of the PVCs whose deletion a user has approved.
     pub(super) approved_claims: BTreeSet<String>,
+    /// The pods with PVCs that have run in this cluster.
+    pub(super) data_runs: BTreeSet<DataRun>,
+    /// The revision at which each commit was last applied, by its name.
+    pub(super) admitted: BTreeMap<String, model::Revision>,
     pub(super) rendered: BTreeMap<(String, Arc<[u8]>), Arc<FileResult>>,
     pub(super) nodes: BTreeMap<NodeName, Node>,
     pub(super) behaviour: Behaviour,
@@ -106,6 +110,8 @@ impl World {
             leading: None,
             repository: Repository::new(planted),
             approved_claims: BTreeSet::new(),
+            data_runs: BTreeSet::new(),
+            admitted: BTreeMap::new(),
             rendered: BTreeMap::new(),
             nodes: BTreeMap::new(),
             behaviour: Behaviour::default(),

@@ -32,6 +32,8 @@ enum Request {
     Operation { key: Key, operation: Operation, delta: Delta },
     /// A rollback to this commit, or to the default target.
     Rollback(Option<CommitId>),
+    /// The revert of the commits at fault for the latest blocked rollback.
+    RevertFailed,
 }
 
 impl Stage {
@@ -72,6 +74,11 @@ impl Stage {
         let target = target.map(|target| self.commit_id(target)).transpose()?;
         self.request(name, &Request::Rollback(target));
         Ok(())
+    }
+
+    /// Runs `mainstay rollback --failed`.
+    pub(super) fn revert_failed(&mut self, name: &str) {
+        self.request(name, &Request::RevertFailed);
     }
 
     fn request(&mut self, name: &str, request: &Request) {
@@ -174,10 +181,20 @@ impl World {
                 let message = format!("{name}\n\n{OPERATION_TRAILER}: {}\n", operation.as_str());
                 (self.repository.tree_of(Some(&edited)), message)
             }
-            (Request::Rollback(target), Some(parent)) => {
-                let target = target.clone().map_or_else(|| rollback::default_target(view), Ok);
-                let built =
-                    target.and_then(|target| rollback::manual(&mut mirror, view, parent, &target));
+            (Request::Rollback(_) | Request::RevertFailed, Some(parent)) => {
+                let built = self.for_source(view, MAIN_SOURCE, |git| match request {
+                    Request::Rollback(Some(target)) => rollback::to_commit(git, parent, target),
+                    Request::Rollback(None) => rollback::to_commit(
+                        git,
+                        parent,
+                        &rollback::default_target(view, MAIN_SOURCE)?,
+                    ),
+                    _ => rollback::of_failed(
+                        git,
+                        parent,
+                        &rollback::failed_commit(view, MAIN_SOURCE, "")?,
+                    ),
+                });
                 let built = built.map_err(|why| refused(format!("nothing to roll back: {why}")))?;
                 (self.repository.tree_of(Some(&built.files)), built.message)
             }
@@ -229,7 +246,7 @@ impl World {
         let entry = UnpushedCommit { id, subject, ..UnpushedCommit::default() };
         let commits = unpushed::extended(view, MAIN_SOURCE, parent, entry);
         let commits = commits.ok_or_else(|| CommitFailure::not_now(unpushed::too_many()))?;
-        let verdict = self.admit_unpushed(view, candidate, commits, Vec::new());
+        let verdict = self.admit_unpushed(view, candidate, commits);
         self.examine_own_commit(&commit, verdict.map_err(|(_, why)| CommitFailure::not_now(why))?);
         Ok(PushEnd::Applied(commit))
     }
@@ -242,7 +259,7 @@ impl World {
             self.view().is_some_and(|view| view.commit_of(MAIN_SOURCE, commit).is_some());
         let is_missing = match request {
             Request::Files { before, after } => changed(files.clone(), before, after) != files,
-            Request::Operation { .. } | Request::Rollback(_) => false,
+            Request::Operation { .. } | Request::Rollback(_) | Request::RevertFailed => false,
         };
         if !is_known || is_missing {
             self.fail(format!("write {name} was acknowledged, but then lost"));

@@ -10,35 +10,53 @@ import { short } from './text.js';
 /** The scalable kinds, with their resource. */
 const SCALABLE = { Deployment: 'deployments', StatefulSet: 'statefulsets', ReplicaSet: 'replicasets' };
 
+/** Maximum number of reverted commits that a question names. */
+const REVERTS_MAX = 10;
+
 const box = document.getElementById('dialog');
 
 /** A button that opens a question; `fields` are asked for before `run` is called with their values. */
 const button = (label, question) =>
   h('button', { type: 'button', onclick: () => ask(label, question) }, label);
 
-/** Rolls back to the last commit whose rollout succeeded. */
-export const revert = () => rollback('Revert');
+/** Rolls a source back to the last commit whose rollout succeeded. */
+export const revert = (source) => rollback('Revert', { source });
 
-/** Rolls back to the files of an earlier commit. */
-export const goBackTo = (commit) => rollback('Roll back to this commit', commit);
+/** Rolls a source back to the files of an earlier commit. */
+export const goBackTo = (source, revision) => rollback('Roll back to this commit', { source, revision });
 
-/** A button that shows the target and the changes of a rollback before it is made. */
-const rollback = (label, revision) =>
+/** Makes the revert that was not safe to make automatically when the rollout of a commit failed. */
+export const revertFailed = (source, failed) => rollback('Revert the commits at fault', { source, failed });
+
+/** A button that shows the changes and the risks of a rollback before it is made. */
+const rollback = (label, request) =>
   mayCall('post', 'rollback') &&
   button(label, {
     text: 'Comparing commits…',
     async preview() {
-      const report = await get(`mainstay/v1/rollback${query({ revision })}`);
+      const report = await get(`mainstay/v1/rollback${query(request)}`);
+      // An older leader ignores both parameters, and would roll back the main source instead.
+      if (!report.source && (request.failed || request.source !== 'main')) {
+        throw new Error('The leader is too old for this rollback: upgrade it.');
+      }
       if (report.nothingToDo) return { text: `Nothing to roll back: ${report.nothingToDo}.` };
-      const run = () => post(`mainstay/v1/rollback${query({ revision, head: report.commit })}`);
+      const run = () => post(`mainstay/v1/rollback${query({ ...request, head: report.commit })}`);
       if (!report.plan) return { text: `${report.notice}.`, run };
       return {
-        text: `This restores the files of ${short(report.target)} in a new commit, “${report.subject}”.`,
+        text: `This ${effect(report)} in a new commit, “${report.subject}”.`,
         details: plan(report.plan),
         run: report.plan.problems.length ? undefined : run,
       };
     },
   });
+
+/** What a rollback does, as a predicate. */
+function effect({ target, reverts = [] }) {
+  if (target) return `restores the files of ${short(target)}`;
+  const named = reverts.slice(0, REVERTS_MAX).map((id) => short(id));
+  const more = reverts.length > named.length ? ` and ${reverts.length - named.length} more` : '';
+  return `reverts ${named.join(', ') || 'the failed changes'}${more}`;
+}
 
 /** Brings a branch into the one that the cluster follows. */
 export const promote = (branch) =>
@@ -49,12 +67,12 @@ export const promote = (branch) =>
   });
 
 /** Lets a commit through that waits for a word: deletions, or a freeze. */
-export const approve = (commit) =>
+export const approve = (source, commit) =>
   mayCall('post', 'approve') &&
   button('Approve', {
     text: `This pushes an empty commit that approves ${short(commit)}.`,
     fields: [{ name: 'reason', label: 'Reason', required: true }],
-    run: ({ reason }) => post(`mainstay/v1/approve${query({ revision: commit, reason })}`),
+    run: ({ reason }) => post(`mainstay/v1/approve${query({ source, revision: commit, reason })}`),
   });
 
 /** Holds back changes for a time. */
@@ -156,8 +174,9 @@ async function ask(label, { preview, ...question }) {
   }
 }
 
-function outcome({ commit, unpushed }) {
-  const link = commit && h('a', { href: hrefs.commit(commit), onclick: () => box.close() }, short(commit));
+function outcome({ commit, source, unpushed }) {
+  const link =
+    commit && h('a', { href: hrefs.commit(commit, source ?? 'main'), onclick: () => box.close() }, short(commit));
   const end = unpushed ? ' (applied, but not pushed yet).' : '.';
   return h('p', { role: 'status' }, 'Done', link ? [': commit ', link] : null, end);
 }

@@ -7,6 +7,7 @@ use crate::{
         client::{Client, quoted},
         output,
     },
+    model::MAIN_SOURCE,
     report::ClusterStatus,
 };
 
@@ -18,6 +19,9 @@ pub(crate) struct Command {
     /// Reason for the approval, recorded in the new commit
     #[arg(long)]
     reason: String,
+    /// Source that the commit belongs to
+    #[arg(long, default_value = MAIN_SOURCE)]
+    source: String,
     #[command(flatten)]
     common: Common,
 }
@@ -28,13 +32,24 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         Some(commit) => commit.clone(),
         None => {
             let status: ClusterStatus = client.get("/mainstay/v1/status").await?;
-            status.commit.ok_or_else(|| Error::no("no commit has been seen yet".to_owned()))?
+            latest_commit(status, &command.source)?
         }
     };
     let (commit, reason) = (quoted(&commit), quoted(&command.reason));
-    let path = format!("/mainstay/v1/approve?revision={commit}&reason={reason}");
+    let source = quoted(&command.source);
+    let path = format!("/mainstay/v1/approve?source={source}&revision={commit}&reason={reason}");
     let report: RollbackReport = client.post(&path).await?;
     output::print(command.common.output, &report, |report| format!("{}\n", report.commit))?;
-    output::say(&format!("pushed; follow it with: mainstay wait --commit {}", report.commit));
+    output::say(&format!("pushed; {}", super::rollback::follow_hint(&report)));
     Ok(())
+}
+
+fn latest_commit(status: ClusterStatus, name: &str) -> Result<String, Error> {
+    let commit = if name == MAIN_SOURCE {
+        status.commit
+    } else {
+        let source = status.sources.into_iter().find(|source| source.name == name);
+        source.ok_or_else(|| Error::no(format!("source {name} not found")))?.observed_commit
+    };
+    commit.ok_or_else(|| Error::no("no commit has been seen yet"))
 }

@@ -7,6 +7,7 @@ use crate::{
         client::{Client, quoted},
         output,
     },
+    model::MAIN_SOURCE,
     report::plan_text,
 };
 
@@ -15,6 +16,13 @@ use crate::{
 pub(crate) struct Command {
     /// Commit to roll back to. Defaults to the last commit whose rollout succeeded
     revision: Option<String>,
+    /// Revert only the commits at fault for a failed rollout whose automatic rollback was blocked:
+    /// that of the given commit, or the latest one
+    #[arg(long)]
+    failed: bool,
+    /// Source to roll back. Defaults to the main source
+    #[arg(long)]
+    source: Option<String>,
     /// Show the target and the changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -24,12 +32,22 @@ pub(crate) struct Command {
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let client = Client::find(&command.common)?;
-    let revision =
-        command.revision.as_deref().map(|revision| format!("&revision={}", quoted(revision)));
-    let path = |head: &str| {
-        format!("/mainstay/v1/rollback?head={head}{}", revision.as_deref().unwrap_or_default())
+    let revision = command.revision.as_deref();
+    let parameters = [
+        ("source", command.source.as_deref()),
+        ("failed", command.failed.then(|| revision.unwrap_or_default())),
+        ("revision", revision.filter(|_| !command.failed)),
+    ];
+    let parameters = parameters.map(|(name, value)| Some(format!("{name}={}", quoted(value?))));
+    let path = |head: Option<&str>| {
+        let all = parameters.iter().flatten().cloned().chain(head.map(|id| format!("head={id}")));
+        format!("/mainstay/v1/rollback?{}", all.collect::<Vec<_>>().join("&"))
     };
-    let preview: RollbackReport = client.get(&path("")).await?;
+    let preview: RollbackReport = client.get(&path(None)).await?;
+    let other_source = command.source.as_deref().filter(|source| *source != MAIN_SOURCE);
+    if preview.source.is_none() && (command.failed || other_source.is_some()) {
+        return Err(Error::no("the server is too old for --source and --failed: upgrade it"));
+    }
     let is_rejected = preview.plan.as_ref().is_some_and(|plan| !plan.problems.is_empty());
     if command.dry_run {
         output::print(command.common.output, &preview, preview_text)?;
@@ -44,14 +62,21 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     }
     let report = match preview.nothing_to_do {
         Some(_) => preview,
-        None => client.post(&path(&preview.commit)).await?,
+        None => client.post(&path(Some(&preview.commit))).await?,
     };
     output::print(command.common.output, &report, |report| format!("{}\n", report.commit))?;
     if report.nothing_to_do.is_none() {
         let state = if report.unpushed { "applied but not pushed yet" } else { "pushed" };
-        output::say(&format!("{state}; follow it with: mainstay wait --commit {}", report.commit));
+        output::say(&format!("{state}; {}", follow_hint(&report)));
     }
     Ok(())
+}
+
+/// The advice to wait for the commit of a rollback or an approval.
+pub(super) fn follow_hint(report: &RollbackReport) -> String {
+    let source = report.source.as_deref().filter(|source| *source != MAIN_SOURCE);
+    let option = source.map(|source| format!(" --source {source}")).unwrap_or_default();
+    format!("follow it with: mainstay wait --commit {}{option}", report.commit)
 }
 
 /// The target and the changes of a rollback.
@@ -59,9 +84,13 @@ fn preview_text(report: &RollbackReport) -> String {
     if let Some(why) = &report.nothing_to_do {
         return format!("nothing to roll back: {why}\n");
     }
-    let Some((target, plan)) = report.target.as_ref().zip(report.plan.as_ref()) else {
+    let Some(plan) = &report.plan else {
         return format!("{}\n", report.notice.as_deref().unwrap_or_default());
     };
+    let what = match &report.target {
+        Some(target) => format!("target: {target}"),
+        None => format!("reverts: {}", report.reverts.join(" ")),
+    };
     let subject = report.subject.as_deref().unwrap_or_default();
-    format!("target: {target}\ncommit: {subject}\n{}", plan_text(plan))
+    format!("{what}\ncommit: {subject}\n{}", plan_text(plan))
 }

@@ -240,6 +240,8 @@ impl Pods {
         for object in self.objects.of_kind::<CorePod>(None).filter(|pod| !pod.uid().is_empty()) {
             let (key, uid) = (object.key(), object.uid().to_owned());
             let pod = self.pods.entry(uid).or_insert_with(|| Pod::new(key.clone(), now));
+            // A pod of which only a directory was found had no name until now.
+            pod.key = key.clone();
             pod.object = Some(object.clone());
             if pod.status.is_none() {
                 // The status continues from the last one that the server has, from this agent or

@@ -395,6 +395,20 @@ fn restarted_agent_adopts_or_removes_pods_only_once_desired_state_is_known() {
     assert!(!node.machine.pods.contains_key("u2"));
 }
 
+/// A node that lost its disk still has the directories that pods had in memory.
+#[test]
+fn pod_of_which_only_a_directory_is_left_is_reported_under_its_name() {
+    let mut node = Node::new();
+    node.machine.pods.insert("u1".into(), MachinePod { directory: true, ..MachinePod::default() });
+    node.rest();
+    let mut db = pod("db", "u1");
+    node.desire(slice::from_ref(&db)).rest();
+    assert_eq!(Vec::from_iter(node.reports.keys()), ["db"]);
+    db["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    node.desire(&[db]).wait(60);
+    assert!(node.reports["db"].gone);
+}
+
 #[test]
 fn a_restarted_agent_keeps_pods_ready_whether_status_or_containers_come_first() {
     for containers_first in [false, true] {

@@ -49,7 +49,7 @@ pub trait GitOpsBackend: Send + Sync {
         merged: bool,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>>;
 
-    /// Previews or performs a rollback of the main source.
+    /// Previews or performs a rollback of a source.
     fn rollback(&self, request: RollbackRequest) -> BoxFuture<'_, Result<RollbackReport, Failure>>;
 
     /// Merges a revision into the desired branch: fast-forward if possible, otherwise with a merge
@@ -60,7 +60,7 @@ pub trait GitOpsBackend: Send + Sync {
     /// empty commit on top. Returns that commit's id.
     fn approve(
         &self,
-        commit: CommitId,
+        commit: CommitName,
         reason: String,
         who: Peer,
     ) -> BoxFuture<'_, Result<CommitId, Failure>> {
@@ -114,6 +114,13 @@ pub struct Draft {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RollbackRequest {
+    /// The source to roll back; by default the main source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// Instead of `revision`: the start of the ID of a commit whose automatic rollback was blocked,
+    /// or the empty string for the latest such commit. Only the commits at fault are reverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed: Option<String>,
     /// The commit to return to; by default the last one whose rollout succeeded.
     pub revision: Option<String>,
     /// The applied commit that the user previewed against; if a different one is applied now,
@@ -131,6 +138,12 @@ pub struct RollbackRequest {
 pub struct RollbackReport {
     /// The full ID of the new commit, or of the applied commit if none was created.
     pub commit: String,
+    /// The source that the rollback or approval is for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// The full IDs of the commits that the rollback reverts, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reverts: Vec<String>,
     /// The full ID of the commit whose files the rollback restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admission::{Ledger, Refusal};
+use controller_core::revisions::same_template;
 use controller_core::{
     batch,
     batch::controlled_by,
@@ -34,8 +35,7 @@ use crate::{
     preview::forecast_storage::TrialStorage,
     storage::ephemeral,
     workloads::{
-        daemon_set, deployment, deployment::same_template, pod_creation, revisions, rollout::share,
-        stateful_set::identity,
+        daemon_set, deployment, pod_creation, revisions, rollout::share, stateful_set::identity,
     },
 };
 

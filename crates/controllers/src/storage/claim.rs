@@ -173,6 +173,18 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
             changed |= complete(&mut next, &name, &made, &mut status);
             note_size(view, &made, &mut status, inputs.now);
             batch.create(&*made);
+            let mut deleted = claim_data::deleted(view).filter(|data| data.claim == *key);
+            if let Some(data) = deleted.next().filter(|_| claim_data::restored(view, key).is_none())
+            {
+                let message = format!(
+                    "the PVC starts empty; to get back the data that {} deleted, stop its pods and run \
+                     `mainstay volume undelete {} --namespace {}`",
+                    data.deleted_by.tip.short(),
+                    key.name,
+                    key.namespace
+                );
+                batch.warning(object, NAME, "DataInTrash", message);
+            }
         }
         Binding::Lost(message) => {
             if status.phase.as_deref() != Some("Lost") {

@@ -117,6 +117,6 @@ fn the_default_target_of_a_rollback_is_the_last_successful_rollout() {
     world.live(1);
     world.commit('c', vec![app("web", "web:3")], Some(60));
     world.settle();
-    assert_eq!(rollback::default_target(world.view()), Ok(id('a')));
-    assert!(rollback::default_target(World::new().view()).is_err());
+    assert_eq!(rollback::default_target(world.view(), MAIN_SOURCE), Ok(id('a')));
+    assert!(rollback::default_target(World::new().view(), MAIN_SOURCE).is_err());
 }

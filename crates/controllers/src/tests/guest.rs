@@ -89,6 +89,7 @@ fn with_parents(
         manifests.put(render::render_file(path, text.as_bytes()).into(), &mut touched);
     }
     let facts = Facts {
+        per_commit: Default::default(),
         commit: CommitId::parse(&digit.to_string().repeat(40)).unwrap(),
         spec,
         trailers: trailers.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),

@@ -102,6 +102,7 @@ fn candidate(world: &World, unit: &str, digit: char, files: &[(&str, String)]) -
         manifests.put(found.into(), &mut BTreeSet::new());
     }
     let facts = Facts {
+        per_commit: Default::default(),
         commit: id(digit),
         spec: CommitSpec { source: unit.to_owned(), ..CommitSpec::default() },
         trailers: Vec::new(),
@@ -241,6 +242,7 @@ fn files_and_directories_that_cannot_be_units_are_reported() {
     let mut manifests = Manifests::default();
     manifests.put(render::render_file("s.yaml", text_of.as_bytes()).into(), &mut BTreeSet::new());
     let facts = Facts {
+        per_commit: Default::default(),
         commit: id('d'),
         spec: CommitSpec { source: "main".to_owned(), ..CommitSpec::default() },
         trailers: vec![("Prune-Approved".to_owned(), "yes".to_owned())],
@@ -362,6 +364,7 @@ fn candidate_of_main(world: &World, objects: &[Value]) -> Candidate {
         manifests.put(found.into(), &mut BTreeSet::new());
     }
     let facts = Facts {
+        per_commit: Default::default(),
         commit: id('e'),
         spec: CommitSpec { source: "main".to_owned(), ..CommitSpec::default() },
         trailers: Vec::new(),
@@ -505,6 +508,7 @@ fn depends_on_naming_a_unit_is_checked_for_missing_sources_and_cycles() {
         let mut manifests = Manifests::default();
         manifests.put(render::render_file("s.yaml", files.as_bytes()).into(), &mut BTreeSet::new());
         let facts = Facts {
+            per_commit: Default::default(),
             commit: id('b'),
             spec: CommitSpec { source: "main".to_owned(), ..CommitSpec::default() },
             trailers: Vec::new(),

@@ -14,14 +14,14 @@ use controller_core::{
     batch::{Batch, controlled_by},
     condition::WAITING,
     pods,
-    revisions::REVISION,
+    revisions::{HASH_LABEL, REVISION, same_template},
     survivors::Survivors,
 };
 use delivery::order;
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentSpec, DeploymentStatus, ReplicaSet, ReplicaSetSpec},
-        core::v1::{Namespace, Pod, PodTemplateSpec},
+        core::v1::{Namespace, Pod},
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
@@ -49,8 +49,6 @@ const NOT_COPIED: [&str; 6] = [
     MOST,
     "deprecated.deployment.rollback.to",
 ];
-/// The label that separates the pods of one ReplicaSet from those of another.
-const HASH: &str = "pod-template-hash";
 
 /// Runs the rollout of every Deployment.
 pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
@@ -436,7 +434,7 @@ impl<'a> Rollout<'a> {
         let spec = &self.deployment.spec;
         let hashed = |labels: Option<BTreeMap<String, String>>| {
             let mut labels = labels.unwrap_or_default();
-            labels.insert(HASH.to_owned(), hash.to_owned());
+            labels.insert(HASH_LABEL.to_owned(), hash.to_owned());
             Some(labels)
         };
         let mut template = spec.template.clone();
@@ -583,19 +581,6 @@ pub(crate) fn limits(spec: &DeploymentSpec) -> Limits {
     let surge = rolling.and_then(|r| r.max_surge.as_ref());
     let unavailable = rolling.and_then(|r| r.max_unavailable.as_ref());
     Limits::resolve(spec.replicas.unwrap_or(1), surge, unavailable)
-}
-
-/// Whether a ReplicaSet has this template, apart from the hash label.
-pub(crate) fn same_template(set: &ReplicaSet, template: &PodTemplateSpec) -> bool {
-    let without_hash = |template: &PodTemplateSpec| {
-        let mut template = template.clone();
-        if let Some(labels) = template.metadata.as_mut().and_then(|m| m.labels.as_mut()) {
-            labels.remove(HASH);
-        }
-        template
-    };
-    let own = set.spec.template.as_ref();
-    own.is_some_and(|own| kinds::is_same_template(&without_hash(own), &without_hash(template)))
 }
 
 fn copied_annotations(deployment: &Deployment) -> BTreeMap<String, String> {

@@ -26,15 +26,17 @@ pub(crate) fn with_data(view: &View, keys: &[Key]) -> BTreeSet<Key> {
 }
 
 /// The problems of StatefulSets that the commit scales down when that deletes existing PVCs
-/// (`whenScaled: Delete`), unless the `trailers` approve it.
+/// (`whenScaled: Delete`), unless the `trailers` approve it or the StatefulSet is `approved`.
 pub(crate) fn scaled_away(
     view: &View,
     wanted: &[DesiredObject],
     trailers: &[(String, String)],
+    approved: &BTreeSet<Key>,
 ) -> Vec<Problem> {
     let Err(ask) = render::approval(trailers) else { return Vec::new() };
     // If an autoscaler sets the number of pods, the commit does not change it.
     let sets = wanted.iter().filter(|desired| !desired.origin.open);
+    let sets = sets.filter(|desired| !approved.contains(desired.object.key()));
     let problem = |desired: &DesiredObject| {
         let key = desired.object.key();
         let (live, next) = (view.object(key)?, desired.object.view::<StatefulSet>()?);

@@ -122,7 +122,8 @@ fn reverted<H: History>(
     Ok(ids)
 }
 
-fn reverted_in(message: &str) -> impl Iterator<Item = &str> {
+/// The ids that a commit message names as reverted.
+pub(crate) fn reverted_in(message: &str) -> impl Iterator<Item = &str> {
     let ids = message.split(REVERTS).skip(1);
     let ids = ids.filter_map(|rest| rest.split(|c: char| !c.is_ascii_hexdigit()).next());
     ids.filter(|id| id.len() >= DIGITS_MIN)

@@ -50,7 +50,8 @@ fn branch_tips_track_the_remote_and_trial_merges_push_nothing() {
         let file = |path: &str| String::from_utf8(reader.read_path(&merge, path).unwrap().unwrap());
         assert_eq!(file("a.yaml").unwrap(), "a: 2\nb: 2\n");
         assert_eq!(file("b.yaml").unwrap(), "b: 2\n");
-        assert_eq!(reader.commit(&merge).unwrap().trailer("Prune-Approved"), Some("yes"));
+        assert_eq!(reader.commit(&apart).unwrap().trailer("Prune-Approved"), Some("yes"));
+        assert_eq!(reader.commit(&merge).unwrap().trailer("Prune-Approved"), None);
         let conflict = mirror.merged(&now, &clash).unwrap();
         assert_eq!(conflict, Merged::Conflict(vec!["a.yaml".to_owned()]));
 

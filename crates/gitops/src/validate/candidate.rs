@@ -1,21 +1,18 @@
 //! Compares a rendered commit with State. The result is a candidate: its changes and its problems.
 
 use delivery::{
-    approval, intake,
+    intake,
     intake::{Candidate, Facts},
-    signatures::Descent,
-    storage::restoration::History,
+    trailers::CombinedTrailers,
 };
 use git::Reader;
 use kinds::{CommitSpec, GitSourceSpec};
-use model::{CommitId, Problem, Timestamp};
+use model::{CommitId, Timestamp};
 use state::View;
 
 use crate::{
-    error::Error,
-    render::cache::RenderedCommit,
-    validate::history::MirrorHistory,
-    verify::{Verification, descent},
+    error::Error, render::cache::RenderedCommit, validate::history::MirrorHistory,
+    verify::Verification,
 };
 
 /// The purpose for which a commit is read.
@@ -40,6 +37,8 @@ pub(crate) enum ReadPurpose {
 pub(crate) struct CandidateInput<'a> {
     pub(crate) rendered: &'a RenderedCommit,
     pub(crate) verification: Verification,
+    /// The trailers of all new commits; `None` to use only those of the commit itself.
+    pub(crate) trailers: Option<CombinedTrailers>,
     /// When this server first saw the commit.
     pub(crate) seen_at: Timestamp,
 }
@@ -53,8 +52,10 @@ pub(crate) fn candidate(
     input: CandidateInput<'_>,
     purpose: &ReadPurpose,
 ) -> Result<Candidate, Error> {
-    let CandidateInput { rendered, verification, seen_at } = input;
+    let CandidateInput { rendered, verification, trailers, seen_at } = input;
     let facts = reader.commit(rendered.commit())?;
+    let own = CombinedTrailers { trailers: facts.trailers, ..CombinedTrailers::default() };
+    let CombinedTrailers { trailers, per_commit } = trailers.unwrap_or(own);
     let mut facts = Facts {
         commit: rendered.commit().clone(),
         spec: CommitSpec {
@@ -69,53 +70,20 @@ pub(crate) fn candidate(
             bases: rendered.bases(),
             restored_volumes: Vec::new(),
         },
-        trailers: facts.trailers,
+        trailers,
+        per_commit,
         seen_at,
     };
     match purpose {
         ReadPurpose::Again => intake::again(&mut facts),
-        ReadPurpose::Rebased(tip) => {
-            facts.trailers = reader.commit(tip)?.trailers;
-            facts.spec.signed_by = None;
-        }
+        ReadPurpose::Rebased(_) => facts.spec.signed_by = None,
         _ => {}
     }
-    let approver = if let ReadPurpose::Rebased(tip) = purpose { tip } else { rendered.commit() };
-    let head = view.head_of(name).map(|head| &head.commit).filter(|head| *head != approver);
-    if head.is_some_and(|head| descent(reader, head, approver) == Descent::Older) {
-        // The branch is reset to an old commit, whose author approved other deletions.
-        facts.trailers.retain(|(name, _)| !name.eq_ignore_ascii_case(render::TRAILER));
-    }
-    let is_approved = render::approval(&facts.trailers).is_ok();
     let suspects = rendered.suspects(view, name);
     let problems = [rendered.problems(), verification.problems].concat();
     let manifests = rendered.manifests();
     let mut candidate =
         intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
     delivery::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
-    if is_approved {
-        let problem = inherited_deletion(reader, view, &candidate, approver)?;
-        candidate.problems.extend(problem);
-    }
     Ok(candidate)
-}
-
-/// The problem of a candidate if `approver` may not approve a deletion that it inherits. An empty
-/// commit has no other purpose, and approves all of them.
-fn inherited_deletion(
-    reader: &Reader,
-    view: &View,
-    candidate: &Candidate,
-    approver: &CommitId,
-) -> Result<Option<Problem>, Error> {
-    let (history, head) = (MirrorHistory(reader), view.head_of(&candidate.spec.source));
-    let is_below = |commit: &CommitId| {
-        history.contains(approver, commit)
-            && head.is_none_or(|head| !history.contains(&head.commit, commit))
-    };
-    let Some(problem) = approval::inherited_deletion(view, candidate, is_below) else {
-        return Ok(None);
-    };
-    let Some(parent) = reader.commit(approver)?.parents.into_iter().next() else { return Ok(None) };
-    Ok((!reader.changed_paths(&parent, approver)?.is_empty()).then_some(problem))
 }

@@ -1,10 +1,9 @@
 //! The commits of `mainstay promote` and `mainstay approve`.
 
 use apiserver::{Failure, Peer};
-use delivery::approval::approval;
+use delivery::{approval, new_commits::SOURCE_TRAILER};
 use git::Message;
-use kinds::Commit;
-use model::CommitId;
+use model::{CommitId, CommitName};
 
 use crate::{
     clock,
@@ -41,23 +40,28 @@ impl SourceSync {
     /// Approves the latest commit, if it is only waiting for approval.
     pub async fn approve(
         &self,
-        commit: CommitId,
+        name: CommitName,
         reason: String,
         who: Peer,
     ) -> Result<CommitId, Failure> {
-        let view = self.store.view();
-        let known = view.get::<Commit>("", commit.as_str());
-        let unseen = || Failure::not_found(format!("the cluster has not seen commit {commit}"));
-        let status = known.ok_or_else(unseen)?.status.clone();
-        let (mirror, author) = (self.mirror.clone(), person(&who));
+        let approval =
+            approval::of_commit(&self.store.view(), &name, &reason).ok_or_else(|| {
+                Failure::not_found(format!(
+                    "source {} has not seen commit {}",
+                    name.source, name.id
+                ))
+            })?;
+        let (mirror, author, commit) = (self.mirror.clone(), person(&who), name.id);
         let push = move || {
             let facts = mirror.reader()?.commit(&commit)?;
-            let Some(mut trailers) = approval(&status, &facts.trailers, &reason) else {
+            let Some(approval) = approval else {
                 let what = format!("commit {commit}");
                 let reason = "is not waiting for approval".to_owned();
                 return Err(git::Error::Argument { what, reason });
             };
-            trailers.push(("Via".to_owned(), "mainstay approve".to_owned()));
+            let source = (SOURCE_TRAILER.to_owned(), name.source.to_string());
+            let trailers =
+                vec![approval, source, ("Via".to_owned(), "mainstay approve".to_owned())];
             let message = Message {
                 subject: format!("Approve \"{}\"", facts.subject),
                 body: format!("{reason}\n\nThis approves commit {commit}."),

@@ -3,10 +3,11 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, PoisonError},
+    time::{Duration, Instant},
 };
 
 use delivery::{
-    repository::{GitCommit, Repository, RepositoryError},
+    repository::{FileMerge, GitCommit, Repository, RepositoryError, RepositoryView},
     rollback::Rollback,
     unpushed,
 };
@@ -26,6 +27,9 @@ use crate::{
     status::status_writer,
 };
 
+/// Time after which a rollback or a rebase edits no further objects, because writes wait meanwhile.
+const EDIT_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// The mirror of one source, for a thread that may block.
 pub(crate) struct SourceRepository {
     pub(crate) mirror: Arc<Mirror>,
@@ -38,6 +42,8 @@ pub(crate) struct SourceRepository {
     rendered: Option<RenderedCommit>,
     /// Whether a commit was asked for that the mirror does not have.
     pub(crate) lacks_commit: bool,
+    /// The time that edits of objects have taken.
+    edit_time: Duration,
 }
 
 impl SourceSync {
@@ -56,6 +62,7 @@ impl SourceSync {
             quota: self.store.quota(),
             rendered: self.render_cache.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             lacks_commit: false,
+            edit_time: Duration::ZERO,
         };
         let work = move || {
             load_unpushed(&repository.mirror, &repository.view, &repository.source)?;
@@ -84,6 +91,12 @@ pub(crate) fn load_unpushed(mirror: &Mirror, view: &View, source: &str) -> git::
 }
 
 impl SourceRepository {
+    /// Runs a function of `delivery` on the mirror.
+    pub(crate) fn for_source<T>(&mut self, work: impl FnOnce(&mut RepositoryView<'_>) -> T) -> T {
+        let (view, source) = (self.view.clone(), self.source.clone());
+        work(&mut RepositoryView { git: self, view: &view, source: &source })
+    }
+
     /// Whether the mirror has the unpushed commits of the source and the commit below them.
     pub(crate) fn has_unpushed(&self) -> git::Result<bool> {
         let head = self.view.head_of(&self.source).map(|head| head.commit.clone());
@@ -159,10 +172,26 @@ impl SourceRepository {
     }
 }
 
+fn git_commit(git::Commit { id, parents, subject, body, trailers, .. }: git::Commit) -> GitCommit {
+    GitCommit { id, parents, subject, body, trailers }
+}
+
 impl Repository for SourceRepository {
     fn commit(&mut self, id: &CommitId) -> Result<GitCommit, RepositoryError> {
-        let git::Commit { id, parents, subject, trailers, .. } = self.read(|r| r.commit(id))?;
-        Ok(GitCommit { id, parent: parents.into_iter().next(), subject, trailers })
+        self.read(|reader| reader.commit(id)).map(git_commit)
+    }
+
+    fn commits_between(
+        &mut self,
+        base: &CommitId,
+        tip: &CommitId,
+        limit: usize,
+    ) -> Result<Option<Vec<GitCommit>>, RepositoryError> {
+        if !self.checked(self.mirror.has(base))? {
+            return Ok(None);
+        }
+        let commits = self.read(|reader| reader.commits_between(base, tip, limit))?;
+        Ok(Some(commits.into_iter().map(git_commit).collect()))
     }
 
     fn contains(&mut self, later: &CommitId, earlier: &CommitId) -> Result<bool, RepositoryError> {
@@ -183,10 +212,22 @@ impl Repository for SourceRepository {
         base: &CommitId,
         ours: &CommitId,
         theirs: &CommitId,
-    ) -> Result<Option<Vec<u8>>, RepositoryError> {
-        let merged = self.read(|reader| reader.merge_file(path, base, ours, theirs))?;
+    ) -> Result<FileMerge, RepositoryError> {
         // A checksum covers all values of a sealed file, and would not fit the merged ones.
-        Ok(merged.filter(|bytes| !render::sealed::is_sealed(bytes)))
+        let is_plaintext = |content: &[u8]| !render::sealed::is_sealed(content);
+        if let Some(content) = self.read(|reader| reader.merge_file(path, base, ours, theirs))? {
+            return Ok(if is_plaintext(&content) {
+                FileMerge::Clean(content)
+            } else {
+                FileMerge::Conflict
+            });
+        }
+        let merged = self.read(|reader| reader.merge_lines(path, base, ours, theirs))?;
+        Ok(match merged.filter(|merged| is_plaintext(&merged.content)) {
+            Some(merged) if merged.has_conflicts => FileMerge::Partial(merged.content),
+            Some(merged) => FileMerge::Adjacent(merged.content),
+            None => FileMerge::Conflict,
+        })
     }
 
     fn scratch(
@@ -232,10 +273,14 @@ impl Repository for SourceRepository {
         key: &Key,
         edit: &Edit,
     ) -> Result<Option<FileChanges>, RepositoryError> {
-        let source = self.source.clone();
+        if self.edit_time > EDIT_TIME_MAX {
+            return Ok(None);
+        }
+        let (source, start) = (self.source.clone(), Instant::now());
         let edited = self.with_edit_base(Some(commit), |edit_base| {
             commit::edit_object(edit_base, &source, key, edit)
         });
+        self.edit_time += start.elapsed();
         let edited = self.checked(edited)?;
         let skipped = |why: &_| tracing::info!(event = "object not edited", %key, ?why);
         Ok(edited.inspect_err(skipped).ok())

@@ -5,15 +5,18 @@ use std::time::Duration;
 
 use apiserver::{CommitFailure, RollbackRequest, cli_routes::RollbackReport};
 use delivery::{
-    failure, rollback,
+    blocked,
+    blocked::Obstacle,
+    failure,
+    repository::RepositoryView,
+    rollback,
     rollback::{RevertError, Rollback},
-    rollback_preview, unpushed,
+    unpushed,
 };
-use kinds::UnpushedCommit;
 use leader::{Verdict, WriteKind};
 use model::{CommitId, CommitName, Problem};
 use report::PlanReport;
-use state::{MAIN_SOURCE, View};
+use state::View;
 
 use super::{
     commit,
@@ -27,8 +30,12 @@ use crate::{
 /// Seconds for finding the target of a rollback at the remote.
 const RESOLVE_SECONDS_MAX: u64 = 30;
 
-/// A manual rollback that is stored in the mirror.
-struct ManualRollback {
+/// Time for which the rollback of a source other than the main one waits for its push, to report
+/// it.
+const PUSH_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// A rollback that is stored in the mirror.
+struct StoredRollback {
     commit: CommitId,
     rollback: Rollback,
 }
@@ -53,106 +60,112 @@ impl SourceSync {
         if rollback::due(&view, &self.name) != Some(bad) {
             return Ok(());
         }
-        let (known, name) = (view.clone(), bad.clone());
+        let name = bad.clone();
         let built = self.in_repository(&view, move |repository| {
-            match rollback::automatic(repository, &known, &name) {
+            match repository.for_source(|source| rollback::automatic(source, &name)) {
                 Ok(Some(rollback)) => {
                     let commit =
                         repository.commit_rollback(&rollback, &status_writer::committer())?;
-                    Ok(Ok(Some((commit, rollback))))
+                    Ok(Ok(Some(StoredRollback { commit, rollback })))
                 }
-                Ok(None) => Ok(Ok(None)),
-                Err(RevertError::Impossible(why)) => Ok(Err(why)),
                 Err(RevertError::Repository(error)) if !repository.lacks_commit => {
                     Err(error.into())
                 }
-                Err(RevertError::Repository(error)) if has_fetched => Ok(Err(error.to_string())),
-                Err(RevertError::Repository(error)) => Err(Error::MissingCommit(error)),
+                Err(RevertError::Repository(error)) if !has_fetched => {
+                    Err(Error::MissingCommit(error))
+                }
+                other => Ok(other.map(|_| None)),
             }
         });
-        let obstacle = match built.await?? {
-            Ok(Some((commit, rollback))) => self.apply_rollback(&view, &commit, rollback).await?,
+        let error = match built.await?? {
+            Ok(Some(stored)) => self.apply_rollback(&view, stored).await?.map(RevertError::Blocked),
             Ok(None) => return self.record(|view| failure::overtaken(view, bad)).await,
-            Err(why) => Some(why),
+            Err(error) => Some(error),
         };
-        let Some(why) = obstacle else {
+        let Some(error) = error else {
             tracing::warn!(event = "rolled back", failed = %bad);
             return Ok(());
         };
+        let why = error.to_string();
         tracing::warn!(event = "rollback skipped", failed = %bad, why);
-        self.record(|view| failure::abandon(view, bad, &why)).await
+        self.record(|view| match &error {
+            RevertError::Blocked(obstacle) => blocked::record(view, bad, obstacle),
+            _ => failure::abandon(view, bad, &why),
+        })
+        .await
     }
 
-    /// Checks an automatic rollback and makes it the head; returns the reason if it is not valid.
+    /// Checks an automatic rollback and makes it the head; returns the obstacle if it is not valid.
     async fn apply_rollback(
         &self,
         view: &View,
-        commit: &CommitId,
-        rollback: Rollback,
-    ) -> Result<Option<String>, Error> {
-        let mut candidate =
-            self.build_candidate(commit, view, clock::now(), ReadPurpose::Own).await?;
+        StoredRollback { commit, rollback }: StoredRollback,
+    ) -> Result<Option<Obstacle>, Error> {
+        let candidate = self.build_candidate(&commit, view, clock::now(), ReadPurpose::Own).await?;
         if let Some(problem) = self.validate(view, &candidate).first() {
-            return Ok(Some(format!("its revert would be rejected: {problem}")));
+            return Ok(Some(rollback.rejected(problem)));
         }
-        let entry = rollback.unpushed(commit);
+        let entry = rollback.unpushed(&commit);
         let Some(commits) = unpushed::extended(view, &self.name, &rollback.parent, entry) else {
-            return Ok(Some(unpushed::too_many()));
+            return Ok(Some(rollback.rejected(&unpushed::too_many())));
         };
-        candidate.warnings.extend(rollback.left_out);
-        let verdict =
-            self.admit_unpushed(view, candidate, commits, Vec::new(), Webhooks::IfReachable);
-        let is_admitted = verdict.await? == Verdict::Admitted;
-        Ok((!is_admitted).then(|| format!("its revert {} was rejected", commit.short())))
+        let verdict = self.admit_unpushed(view, candidate, commits, Webhooks::IfReachable).await?;
+        let record = self.store.view().commit_of(&self.name, &commit).cloned();
+        let why = record.map(|record| record.status.message).unwrap_or_default();
+        Ok((verdict != Verdict::Admitted).then(|| rollback.rejected(&why)))
     }
 
-    /// Previews or performs the rollback that a user asks for. Leader only.
-    pub async fn rollback(
+    /// Previews or performs the rollback of this source that a user asks for. Leader only.
+    pub(crate) async fn rollback(
         &self,
         request: RollbackRequest,
     ) -> Result<RollbackReport, CommitFailure> {
         self.may_write()?;
-        let target = match request.revision.clone() {
-            Some(revision) => {
-                let within = Duration::from_secs(RESOLVE_SECONDS_MAX);
-                let resolve = self
-                    .in_repository(&self.store.view(), move |r| r.mirror.resolve(&revision, within))
-                    .await;
-                Some(resolve.map_err(unavailable)?.map_err(|error| unavailable(error.into()))?)
-            }
-            None => None,
-        };
-        let _lock = self.lock_commits().await?;
-        self.catch_up().await;
-        let view = self.store.view();
-        let head = view.head().map(|head| head.commit.clone());
-        let head = head.ok_or_else(|| CommitFailure::Forbidden("no commit runs yet".to_owned()))?;
-        let mut report = RollbackReport { commit: head.to_string(), ..RollbackReport::default() };
-        let pending = unpushed::of(&view, MAIN_SOURCE);
-        if target.is_none() && pending.is_some_and(|p| p.commits.iter().any(|c| c.held.is_some())) {
-            report.notice =
-                Some(format!("{} is already applied and only needs to be pushed", head.short()));
-            if !request.dry_run {
-                self.record(|view| unpushed::released(view, MAIN_SOURCE))
-                    .await
-                    .map_err(unavailable)?;
-                report.unpushed = true;
-            }
-            return Ok(report);
+        let target = self.resolve_target(request.revision.clone()).await?;
+        let lock = self.lock_commits().await?;
+        if self.is_main() {
+            self.catch_up().await;
         }
-        let built = match target.map_or_else(|| rollback::default_target(&view), Ok) {
-            Ok(target) => {
-                report.target = Some(target.to_string());
-                self.build_manual(&view, &head, &target, &request.user).await?
+        let view = self.store.view();
+        let head = view.head_of(&self.name).map(|head| head.commit.clone());
+        let head = head
+            .ok_or_else(|| CommitFailure::Forbidden("no commit has been applied yet".to_owned()))?;
+        let source = Some(self.name.clone());
+        let mut report = RollbackReport { commit: head.to_string(), source, ..Default::default() };
+        if target.is_none() && request.failed.is_none() {
+            if let Some(other) = rollback::other_source(&view).filter(|_| request.source.is_none())
+            {
+                return Err(CommitFailure::Forbidden(format!(
+                    "the main source is healthy, and source {other} is waiting for a rollback: name \
+                     the source with --source {other} or --source main"
+                )));
             }
-            Err(why) => Err(why.to_string()),
+            let mut pending = unpushed::of(&view, &self.name).into_iter().flat_map(|p| &p.commits);
+            if pending.any(|commit| commit.held.is_some()) {
+                return self.release_held(report, &request).await;
+            }
+        }
+        let (parent, failed) = (head.clone(), request.failed.clone());
+        let build = move |source: &mut RepositoryView<'_>| {
+            if let Some(prefix) = failed {
+                let bad = rollback::failed_commit(source.view, source.source, &prefix)?;
+                return Ok((None, rollback::of_failed(source, &parent, &bad)?));
+            }
+            let target =
+                target.map_or_else(|| rollback::default_target(source.view, source.source), Ok)?;
+            Ok((Some(target.to_string()), rollback::to_commit(source, &parent, &target)?))
         };
-        let ManualRollback { commit, rollback } = match built {
-            Ok(built) => built,
-            Err(why) => return Ok(RollbackReport { nothing_to_do: Some(why), ..report }),
-        };
+        let StoredRollback { commit, rollback } =
+            match self.build_manual(&view, &request.user, build).await? {
+                Ok((target, stored)) => {
+                    report.target = target;
+                    stored
+                }
+                Err(why) => return Ok(RollbackReport { nothing_to_do: Some(why), ..report }),
+            };
         let plan = self.plan_manual(&view, &commit, &rollback).await.map_err(unavailable)?;
         report.subject = rollback.message.lines().next().map(str::to_owned);
+        report.reverts = rollback.commits.iter().map(CommitId::to_string).collect();
         if request.dry_run {
             return Ok(RollbackReport { plan: Some(plan), ..report });
         }
@@ -161,39 +174,100 @@ impl SourceSync {
         }
         // The user's decision was based on a specific applied commit, so the rollback is never made
         // on another.
-        let entry: UnpushedCommit = rollback.unpushed(&commit);
-        let shown = request.head.unwrap_or_else(|| head.to_string());
-        let make = |_: View, parent: Option<CommitId>| {
-            let local = LocalCommit { id: commit.clone(), entry: entry.clone() };
-            let is_current = parent.as_ref() == Some(&head) && shown == head.as_str();
-            std::future::ready(if is_current { Ok(Some(local)) } else { Err(moved()) })
-        };
-        report.commit = self.deliver(WriteKind::Operation, make).await?.to_string();
-        report.unpushed = unpushed::of(&self.store.view(), MAIN_SOURCE).is_some();
+        if request.head.is_some_and(|shown| shown != head.as_str()) {
+            return Err(moved());
+        }
+        let local = LocalCommit { entry: rollback.unpushed(&commit), id: commit };
+        report.commit = self.deliver_rollback(&head, local).await?.to_string();
+        drop(lock);
+        report.unpushed = !self.is_pushed().await;
         Ok(RollbackReport { plan: Some(plan), ..report })
     }
 
-    /// Builds a manual rollback; the inner error says why there is nothing to do.
-    async fn build_manual(
+    async fn resolve_target(
+        &self,
+        revision: Option<String>,
+    ) -> Result<Option<CommitId>, CommitFailure> {
+        let Some(revision) = revision else { return Ok(None) };
+        let (view, within) = (self.store.view(), Duration::from_secs(RESOLVE_SECONDS_MAX));
+        let resolved =
+            self.in_repository(&view, move |r| r.mirror.resolve(&revision, within)).await;
+        resolved.map_err(unavailable)?.map(Some).map_err(|error| unavailable(error.into()))
+    }
+
+    /// Lets the source push the automatic rollback that is applied and held.
+    async fn release_held(
+        &self,
+        mut report: RollbackReport,
+        request: &RollbackRequest,
+    ) -> Result<RollbackReport, CommitFailure> {
+        if request.head.as_ref().is_some_and(|shown| *shown != report.commit) {
+            return Err(moved());
+        }
+        report.notice =
+            Some(format!("{:.7} is already applied and only needs to be pushed", report.commit));
+        if !request.dry_run {
+            self.record(|view| unpushed::released(view, &self.name)).await.map_err(unavailable)?;
+            report.unpushed = true;
+        }
+        Ok(report)
+    }
+
+    /// Makes a manual rollback the head. The main source pushes it first if it can; the loops of
+    /// other sources push it afterwards, as they do an automatic one.
+    async fn deliver_rollback(
+        &self,
+        head: &CommitId,
+        local: LocalCommit,
+    ) -> Result<CommitId, CommitFailure> {
+        if !self.is_main() {
+            let id = local.id.clone();
+            return self.apply(head, local).await.map(|_| id);
+        }
+        let make = |_: View, parent: Option<CommitId>| {
+            let is_current = parent.as_ref() == Some(head);
+            std::future::ready(if is_current { Ok(Some(local.clone())) } else { Err(moved()) })
+        };
+        self.deliver(WriteKind::Operation, make).await
+    }
+
+    /// Whether the source has no unpushed commits, after a first attempt to push them.
+    async fn is_pushed(&self) -> bool {
+        let is_tried = |view: &View| {
+            self.is_main()
+                || unpushed::next_push(view, &self.name).is_none()
+                || unpushed::of(view, &self.name).is_some_and(|all| !all.why.is_empty())
+        };
+        let mut views = self.store.views();
+        let tried = async { views.wait_for(is_tried).await.is_ok() };
+        let is_known = tokio::time::timeout(PUSH_WAIT_MAX, tried).await == Ok(true);
+        is_known && unpushed::of(&self.store.view(), &self.name).is_none()
+    }
+
+    /// Builds and stores a manual rollback; the inner error says why there is nothing to do.
+    async fn build_manual<T: Send + 'static>(
         &self,
         view: &View,
-        head: &CommitId,
-        target: &CommitId,
         user: &str,
-    ) -> Result<Result<ManualRollback, String>, CommitFailure> {
-        let (known, head, target) = (view.clone(), head.clone(), target.clone());
+        build: impl FnOnce(&mut RepositoryView<'_>) -> Result<(T, Rollback), RevertError>
+        + Send
+        + 'static,
+    ) -> Result<Result<(T, StoredRollback), String>, CommitFailure> {
         let author = commit::author(user, clock::now());
-        let built = self.in_repository(view, move |repository| {
-            match rollback::manual(repository, &known, &head, &target) {
-                Ok(rollback) => {
-                    let commit = repository.commit_rollback(&rollback, &author)?;
-                    Ok(Ok(ManualRollback { commit, rollback }))
+        let built =
+            self.in_repository(view, move |repository| match repository.for_source(build) {
+                Ok((more, rollback)) => {
+                    let commit = repository.commit_rollback(&rollback, &author);
+                    let commit = commit.map_err(|error| unavailable(error.into()))?;
+                    Ok(Ok((more, StoredRollback { commit, rollback })))
                 }
                 Err(RevertError::Impossible(why)) => Ok(Err(why)),
-                Err(RevertError::Repository(error)) => Err(Error::from(error)),
-            }
-        });
-        built.await.and_then(|built| built).map_err(unavailable)
+                Err(RevertError::Blocked(obstacle)) => {
+                    Err(CommitFailure::Forbidden(obstacle.to_string()))
+                }
+                Err(RevertError::Repository(error)) => Err(unavailable(error.into())),
+            });
+        built.await.map_err(unavailable)?
     }
 
     async fn plan_manual(
@@ -205,8 +279,7 @@ impl SourceSync {
         let mut candidate =
             self.build_candidate(commit, view, clock::now(), ReadPurpose::Plan).await?;
         candidate.problems = self.validate(view, &candidate);
-        candidate.warnings.extend(rollback.warnings.iter().chain(&rollback.left_out).cloned());
-        candidate.warnings.extend(rollback_preview::downgrades(view, &candidate.wanted));
+        candidate.warnings.extend(rollback.warnings.iter().cloned());
         candidate.warnings.extend(rollback.retained.iter().map(|key| Problem {
             message: format!("{key} is removed from Git and retained in the cluster"),
             ..Problem::default()

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use delivery::{intake::Candidate, unpushed, unpushed::PendingPush};
 use git::Delivery;
-use kinds::UnpushedCommits;
+use kinds::{DroppedCommit, UnpushedCommits};
 use leader::Verdict;
 use model::CommitId;
-use state::{Command, View};
+use state::View;
 
 use crate::{
     apply::Webhooks, clock, error::Error, source::SourceSync, validate::candidate::ReadPurpose,
@@ -32,26 +32,23 @@ pub(crate) enum AfterPush {
 pub(crate) enum RebaseOutcome {
     /// The source runs the tip with its unpushed commits on top.
     Running,
-    /// The tip must be evaluated alone. If it is accepted, these commands report the dropped
-    /// commits.
-    TipAlone(Vec<Command>),
+    /// The tip must be evaluated alone. If it is accepted, these commits are dropped.
+    TipAlone(Vec<DroppedCommit>),
 }
 
 impl SourceSync {
-    /// Makes the newest of some unpushed commits the head, after the commands of `first`. The
-    /// caller holds the commit lock.
+    /// Makes the newest of some unpushed commits the head. The caller holds the commit lock.
     pub(crate) async fn admit_unpushed(
         &self,
         view: &View,
         mut candidate: Candidate,
         commits: UnpushedCommits,
-        mut first: Vec<Command>,
         webhooks: Webhooks,
     ) -> Result<Verdict, Error> {
         let (base, newest) = (CommitId::parse(&commits.base), candidate.commit.clone());
         let base = base.ok_or_else(|| git::Error::Unknown { commit: commits.base.clone() })?;
         let pack = self.in_repository(view, move |r| r.mirror.pack_since(&base, &newest)).await??;
-        first.extend(unpushed::store_pack(&candidate.name(), &pack)?);
+        let first = unpushed::store_pack(&candidate.name(), &pack)?;
         candidate.unpushed = Some(commits);
         self.apply_candidate(view, candidate, first, webhooks).await
     }
@@ -84,25 +81,25 @@ impl SourceSync {
         if unpushed::of(&view, &self.name).is_none_or(|pending| pending.base == tip.as_str()) {
             return Ok(tip_alone);
         }
-        let (source, onto, known) = (self.name.clone(), tip.clone(), view.clone());
+        let onto = tip.clone();
         let rebase = self.in_repository(&view, move |repository| {
             if !repository.has_unpushed()? {
                 return Ok(None);
             }
-            Ok::<_, Error>(Some(unpushed::rebase(repository, &known, &source, &onto)?))
+            Ok::<_, Error>(Some(repository.for_source(|source| unpushed::rebase(source, &onto))?))
         });
         let Some(rebase) = rebase.await?? else { return Ok(tip_alone) };
         let Some((newest, commits)) = rebase.commits else {
-            return Ok(RebaseOutcome::TipAlone(rebase.events));
+            return Ok(RebaseOutcome::TipAlone(rebase.dropped));
         };
-        let candidate = self
+        let mut candidate = self
             .build_candidate(&newest, &view, clock::now(), ReadPurpose::Rebased(tip.clone()))
             .await?;
         if candidate.held.is_some() || !self.validate(&view, &candidate).is_empty() {
             return Ok(tip_alone);
         }
-        let admitted =
-            self.admit_unpushed(&view, candidate, commits, rebase.events, Webhooks::Required);
+        candidate.dropped = rebase.dropped;
+        let admitted = self.admit_unpushed(&view, candidate, commits, Webhooks::Required);
         Ok(if admitted.await? == Verdict::Admitted { RebaseOutcome::Running } else { tip_alone })
     }
 

@@ -7,7 +7,7 @@ use model::{CommitName, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{CommitRollout, OnFailure, UnpushedCommits};
+use super::{BlockedRollback, CommitRollout, DroppedCommit, OnFailure, UnpushedCommits};
 use crate::{CommitTally, Kind, meta::field::Check};
 
 /// A Git commit that the cluster has seen. Its name is the full commit ID, or `<source>.<id>` for a
@@ -147,8 +147,15 @@ pub struct CommitStatus {
     /// The commits up to this one that have not been pushed yet. Set only on the applied commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unpushed: Option<UnpushedCommits>,
-    /// The objects that rollbacks removed from Git but kept in the cluster because they may contain
-    /// data, as `Kind.group/namespace/name`.
+    /// The unpushed commits that were dropped in the day before this commit was accepted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dropped: Vec<DroppedCommit>,
+    /// On the first commit of a rebuilt cluster: the last commit of each source that the previous
+    /// cluster applied, if it was healthy there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub previously_healthy: Vec<String>,
+    /// The objects that rollbacks removed from Git but kept in the cluster, as
+    /// `Kind.group/namespace/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retained: Vec<String>,
     /// The rollout failure that caused the commit to be rolled back. The commit is not applied
@@ -162,6 +169,13 @@ pub struct CommitStatus {
     /// rollouts of this commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<CommitTally>,
+}
+
+impl CommitStatus {
+    /// The rollback that waits for a person to decide, if there is one.
+    pub fn pending_rollback(&self) -> Option<&BlockedRollback> {
+        self.rollout.as_ref()?.blocked.as_ref().filter(|blocked| blocked.pending)
+    }
 }
 
 /// A freeze that blocks a commit.

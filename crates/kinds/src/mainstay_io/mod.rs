@@ -28,7 +28,10 @@ pub use git_source::{
     GitReference, GitSource, GitSourceJudged, GitSourceSpec, GitSourceStatus, OnFailure,
     PathDeadline, PruneSpec, VerifyMode, VerifySpec,
 };
-pub use rollout::{CommitPurpose, CommitRollout, RolloutState, UnpushedCommit, UnpushedCommits};
+pub use rollout::{
+    BlockedRollback, CommitPurpose, CommitRollout, DroppedCommit, RolloutState, UnpushedCommit,
+    UnpushedCommits,
+};
 
 /// The group of mainstay's own kinds.
 pub const GROUP: &str = "mainstay.io";

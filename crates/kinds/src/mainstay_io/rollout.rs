@@ -1,5 +1,10 @@
 //! The rollout of a commit, and commits that are applied before they are pushed.
 
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -25,13 +30,49 @@ pub struct CommitRollout {
     /// The hooks that have succeeded, as `Kind.group/namespace/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hooks: Vec<String>,
-    /// The workloads with a PersistentVolumeClaim that had a ready pod of the new version. A
-    /// rollback does not downgrade them.
+    /// The workloads with data that had a ready pod of the new version. An automatic rollback does
+    /// not change them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub upgraded: Vec<String>,
+    /// For each workload with data, the images with which its containers started during the
+    /// rollout. An automatic rollback does not change a workload that started a new image.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub started_images: BTreeMap<String, BTreeSet<String>>,
+    /// The workloads that this commit scaled to zero before the rollout of an earlier commit had
+    /// finished. That rollout still waits for them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub scaled_to_zero: Vec<String>,
+    /// The IDs of the commits that this commit reverts, or that commits applied with it revert.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub reverts: Vec<String>,
+    /// Why the failed rollout was not rolled back automatically.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<BlockedRollback>,
     /// The digest of the commit's objects, if an earlier rollout of the same objects failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub retried_content: String,
+}
+
+/// A rollback that is not safe to make automatically, so that a person has to decide.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BlockedRollback {
+    /// Whether the decision is still open: a failed workload has neither recovered nor been changed
+    /// by a later commit.
+    pub pending: bool,
+    /// The object that prevents the rollback, as `Kind.group/namespace/name`. Not set if the revert
+    /// is invalid as a whole.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub object: String,
+    /// A human-readable explanation, with the command that reverts the commits at fault.
+    pub message: String,
+    /// The full IDs of the faulty commits that were accepted, oldest first.
+    pub commits: Vec<String>,
+    /// The workloads that failed and the configuration that they refer to.
+    pub objects: Vec<String>,
+    /// The namespaces to which the rollback is limited, because only hooks with that scope failed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<String>,
 }
 
 /// The state of a rollout.
@@ -93,4 +134,29 @@ pub struct UnpushedCommit {
     /// Why the commit is pushed only on a user's request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held: Option<String>,
+}
+
+/// An unpushed commit that the cluster dropped, because the branch takes precedence.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct DroppedCommit {
+    /// The full ID of the commit.
+    pub id: String,
+    /// The first line of the commit message.
+    pub subject: String,
+    /// The full ID of the commit on the branch that it conflicts with.
+    pub conflicts_with: String,
+    /// When the commit was dropped, in milliseconds since the Unix epoch.
+    pub dropped_at: i64,
+}
+
+impl fmt::Display for DroppedCommit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "unpushed commit {:.7} ({}) was dropped: it conflicts with {:.7}, and the branch takes \
+             precedence; repeat the change if it is still needed",
+            self.id, self.subject, self.conflicts_with
+        )
+    }
 }

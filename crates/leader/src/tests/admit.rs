@@ -38,6 +38,9 @@ fn large_commit() -> Candidate {
         retained: Vec::new(),
         retried_content: String::new(),
         unpushed: None,
+        dropped: Vec::new(),
+        reverts: Vec::new(),
+        previously_healthy: Vec::new(),
     }
 }
 

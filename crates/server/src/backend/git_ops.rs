@@ -8,7 +8,7 @@ use axum::{body::Bytes, http::HeaderMap};
 use futures_util::{FutureExt, future::BoxFuture};
 use git::hook::HookMessage;
 use gitops::PlanMode;
-use model::{CommitId, CommitName};
+use model::{CommitId, CommitName, MAIN_SOURCE};
 use report::{BranchLine, PlanReport};
 
 use super::Backend;
@@ -74,11 +74,14 @@ impl GitOpsBackend for Backend {
 
     fn approve(
         &self,
-        commit: CommitId,
+        commit: CommitName,
         reason: String,
         who: Peer,
     ) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        self.sync_after(self.main_source.approve(commit, reason, who)).boxed()
+        if commit.is_main() {
+            return self.sync_after(self.main_source.approve(commit, reason, who)).boxed();
+        }
+        self.sync_after(self.nudge.sources.approve(commit, reason, who)).boxed()
     }
 
     fn commit(&self, request: WriteRequest) -> BoxFuture<'_, Result<CommitId, CommitFailure>> {
@@ -130,13 +133,14 @@ impl Backend {
 
     /// Previews or performs a rollback, on the leader.
     async fn roll_back(&self, mut request: RollbackRequest) -> Result<RollbackReport, Failure> {
-        if let Some(revision) = request.revision.take() {
+        let is_main = request.source.as_deref().is_none_or(|source| source == MAIN_SOURCE);
+        if let Some(revision) = request.revision.take_if(|_| is_main) {
             request.revision = Some(self.main_source.resolve(revision).await?.to_string());
         }
         let result = if self.store.is_leader() {
             // The task continues if the client disconnects.
-            let main_source = self.main_source.clone();
-            let task = tokio::spawn(async move { main_source.rollback(request).await });
+            let (main, sources) = (self.main_source.clone(), self.nudge.sources.clone());
+            let task = tokio::spawn(async move { sources.rollback(&main, request).await });
             task.await.map_err(|e| Failure::internal(e.to_string()))?
         } else {
             let leader = self.store.roles().borrow().leader.clone();

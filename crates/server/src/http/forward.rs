@@ -19,14 +19,16 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use gitops::SourceSync;
+use gitops::{SourceSync, Sources};
 use model::CommitId;
 use raft::{ENTRY_BYTES_MAX, ProposeError};
 use state::Entry;
 
 use crate::{
     SERVERS_GROUP, Store,
-    http::leader_client::{COMMIT_PATH, DRAFT_PATH, PATH, ROLLBACK_PATH, SYNC_PATH, SyncScope},
+    http::leader_client::{
+        COMMIT_PATH, DRAFT_PATH, PATH, ROLLBACK_PATH, SOURCE_ROLLBACK_PATH, SYNC_PATH, SyncScope,
+    },
     leader_tasks::{
         presence,
         presence::{NodePages, PAGES_PATH},
@@ -54,14 +56,17 @@ pub(crate) fn router(store: Store, main_source: Arc<SourceSync>, nudge: SyncTrig
     let writes = Router::new()
         .route(COMMIT_PATH, post(commit))
         .route(DRAFT_PATH, post(draft))
-        .route(ROLLBACK_PATH, post(rollback))
         .layer(DefaultBodyLimit::max(WRITE_BYTES_MAX))
-        .with_state(main_source);
+        .with_state(main_source.clone());
+    let rollbacks = Router::new()
+        .route(ROLLBACK_PATH, post(rollback))
+        .route(SOURCE_ROLLBACK_PATH, post(rollback))
+        .with_state((main_source, nudge.sources.clone()));
     let syncs = Router::new()
         .route(SYNC_PATH, post(sync))
         .layer(DefaultBodyLimit::max(SYNC_BYTES_MAX))
         .with_state(nudge);
-    entries.merge(writes).merge(syncs)
+    entries.merge(writes).merge(rollbacks).merge(syncs)
 }
 
 /// The path where other servers reach this host's kubelet endpoints.
@@ -142,12 +147,12 @@ async fn commit(
 }
 
 async fn rollback(
-    State(main_source): State<Arc<SourceSync>>,
+    State((main_source, sources)): State<(Arc<SourceSync>, Arc<Sources>)>,
     peer: Option<Extension<Peer>>,
     Json(request): Json<RollbackRequest>,
 ) -> Result<Json<Result<RollbackReport, CommitFailure>>, Failure> {
     check(peer.as_ref())?;
-    let made = tokio::spawn(async move { main_source.rollback(request).await });
+    let made = tokio::spawn(async move { sources.rollback(&main_source, request).await });
     made.await.map(Json).map_err(|e| Failure::internal(e.to_string()))
 }
 

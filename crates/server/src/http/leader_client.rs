@@ -19,6 +19,9 @@ pub(crate) const COMMIT_PATH: &str = "/mainstay/v1/commit";
 
 /// The path for rollbacks requested by users.
 pub(crate) const ROLLBACK_PATH: &str = "/mainstay/v1/leader-rollback";
+/// The same for requests that name a source or a failed commit. A leader of an earlier release
+/// would ignore these fields and roll back something else, so it must not find the path.
+pub(crate) const SOURCE_ROLLBACK_PATH: &str = "/mainstay/v1/leader-source-rollback";
 
 /// The path for sync requests, which specify where new commits may be.
 pub(crate) const SYNC_PATH: &str = "/mainstay/v1/look";
@@ -93,7 +96,10 @@ pub(crate) async fn forward_rollback(
 ) -> anyhow::Result<Result<RollbackReport, CommitFailure>> {
     let bytes = serde_json::to_vec(request)?;
     let limit = Duration::from_secs(COMMIT_SECONDS_MAX);
-    exchange(tls, &leader.address, ROLLBACK_PATH, bytes, limit).await
+    let is_main = request.source.as_deref().is_none_or(|source| source == model::MAIN_SOURCE);
+    let path =
+        if is_main && request.failed.is_none() { ROLLBACK_PATH } else { SOURCE_ROLLBACK_PATH };
+    exchange(tls, &leader.address, path, bytes, limit).await
 }
 
 /// Asks the leader to propose an entry. Once the entry is sent, only a response can prove that it

@@ -5,6 +5,7 @@ import { h } from '../draw.js';
 import {
   commitLink,
   commitTone,
+  mark,
   problems,
   section,
   state,
@@ -28,18 +29,20 @@ export const commit = {
     return { line, difference: await get(path).catch((error) => ({ error })) };
   },
   draw({ data: { line, difference }, parts: [source] }) {
-    const isMain = source === 'main';
+    const warnings = (line.warnings ?? []).filter(({ message }) => message !== line.blockedRollback?.message);
     return [
       title(
         line.subject,
         h(
           'span',
           { class: 'buttons' },
-          isMain &&
-            (line.running ? actions.revert() : line.state !== 'Refused' && !line.failure && actions.goBackTo(line.commit)),
-          isMain && canBeApproved(line) ? actions.approve(line.commit) : null,
+          line.running
+            ? actions.revert(source)
+            : line.state !== 'Refused' && !line.failure && actions.goBackTo(source, line.commit),
+          canBeApproved(line) ? actions.approve(source, line.commit) : null,
         ),
       ),
+      line.blockedRollback ? h('div', { class: 'notices', key: 'notices' }, blockedNotice(line, source)) : null,
       h(
         'section',
         { class: `card ${commitTone(line)}`, key: 'steps', 'aria-label': 'Stages' },
@@ -54,7 +57,7 @@ export const commit = {
       ),
       facts(line, source),
       line.problems.length ? section('Problems', problems(line.problems)) : null,
-      line.warnings?.length ? section('Warnings', problems(line.warnings, 'Warnings')) : null,
+      warnings.length ? section('Warnings', problems(warnings, 'Warnings')) : null,
       line.failure ? section('Rollback reason', failure(withoutRepeats(line), source)) : null,
       section(
         'Diff',
@@ -63,6 +66,20 @@ export const commit = {
     ];
   },
 };
+
+/** Why the failed rollout of a commit was not rolled back, with the button that reverts it anyway. */
+export const blockedNotice = ({ commit: id, blockedRollback }, source) =>
+  h(
+    'div',
+    { class: 'notice bad', key: `blocked ${id}` },
+    mark('bad'),
+    h('span', blockedRollback.message),
+    actions.revertFailed(source, id),
+  );
+
+/** The message of a commit, without the part that its `blockedNotice` shows. */
+export const ownMessage = ({ message = '', blockedRollback }) =>
+  blockedRollback ? message.replace(`; ${blockedRollback.message}`, '') : message;
 
 /** Whether a line of evidence says how a container ended, with its own last words. */
 const isExit = (text) => /^pod \S+, container \S+: exit code /.test(text);
@@ -74,8 +91,9 @@ const isRepeat = (line, text) => line.problems.some(({ message }) => text.includ
 function headline(line) {
   const exits = (line.failure?.evidence ?? []).filter(isExit);
   if (exits.length) return exits.map((text) => h('p', { class: 'message', key: text }, h('code', text)));
-  const isShownBelow = line.failure && isRepeat(line, line.message);
-  return line.message && !isShownBelow ? h('p', { class: 'message' }, line.message) : null;
+  const message = ownMessage(line);
+  const isShownBelow = line.failure && isRepeat(line, message);
+  return message && !isShownBelow ? h('p', { class: 'message' }, message) : null;
 }
 
 /** The failure of a commit without what the page shows above it. */

@@ -19,7 +19,7 @@ import {
   worstFirst,
 } from '../parts.js';
 import { clock, count, grouped, span } from '../text.js';
-import { steps } from './commit.js';
+import { blockedNotice, ownMessage, steps } from './commit.js';
 import { commitRows } from './commits.js';
 import { nodeTable } from './nodes.js';
 
@@ -38,8 +38,8 @@ export const overview = {
     const { status, commits, workloads, others = [] } = cluster.overview;
     const troubles = worstFirst([...others, ...workloads.filter((line) => !line.settled)]);
     return [
-      title('Overview', h('span', { class: 'buttons' }, actions.revert(), actions.freeze())),
-      notices(status),
+      title('Overview', h('span', { class: 'buttons' }, actions.revert('main'), actions.freeze())),
+      notices(status, commits),
       commits.length ? newest(commits, status) : first(status),
       h(
         'div',
@@ -60,8 +60,11 @@ export const overview = {
   },
 };
 
-/** What comes before the newest commit: workloads that are down, freezes, failing sources and servers. */
-function notices({ unhealthy = [], freezes = [], sources, log }) {
+/**
+ * What comes before the newest commit: blocked rollbacks, workloads that are down, freezes, failing sources
+ * and servers.
+ */
+function notices({ unhealthy = [], freezes = [], sources, log }, commits) {
   const down = unhealthy.filter(({ unavailableSince }) => unavailableSince).slice(0, DOWN_MAX);
   const failing = sources.flatMap(({ name, conditions }) =>
     conditions
@@ -83,6 +86,7 @@ function notices({ unhealthy = [], freezes = [], sources, log }) {
       text: `Server ${address} is unavailable: its disk is full, or its Raft log is being repaired.`,
     }));
   const all = [
+    commits.filter((line) => line.blockedRollback).map((line) => blockedNotice(line, 'main')),
     down.map((line) =>
       h(
         'div',
@@ -128,7 +132,7 @@ function newest([line, ...older], status) {
       when(line.seenAt ?? line.admittedAt),
     ),
     steps(line.steps),
-    line.message ? h('p', { class: 'message' }, line.message) : null,
+    line.message ? h('p', { class: 'message' }, ownMessage(line)) : null,
     line.problems.length ? problems(line.problems) : null,
     running && running.commit !== line.commit
       ? h(

@@ -79,8 +79,12 @@ impl World {
 
     fn candidate(&self, known: &RenderedCommit) -> Candidate {
         let (reader, spec) = (self.mirror.reader().unwrap(), GitSourceSpec::default());
-        let input =
-            CandidateInput { rendered: known, verification: Verification::default(), seen_at: NOW };
+        let input = CandidateInput {
+            rendered: known,
+            verification: Verification::default(),
+            trailers: None,
+            seen_at: NOW,
+        };
         candidate(&reader, self.state.view(), MAIN_SOURCE, &spec, input, &ReadPurpose::Changed)
             .unwrap()
     }

@@ -130,14 +130,14 @@ impl SourceSync {
     }
 
     /// Makes a commit the head before it is pushed.
-    async fn apply(
+    pub(crate) async fn apply(
         &self,
         parent: &CommitId,
         commit: LocalCommit,
     ) -> Result<PushEnd, CommitFailure> {
         self.mirror.desired_branch().map_err(|error| of_git(&error))?;
         let view = self.store.view();
-        let commits = unpushed::extended(&view, MAIN_SOURCE, parent, commit.entry);
+        let commits = unpushed::extended(&view, &self.name, parent, commit.entry);
         let commits = commits.ok_or_else(|| CommitFailure::not_now(unpushed::too_many()))?;
         let read =
             self.build_candidate(&commit.id, &view, clock::now(), ReadPurpose::Changed).await;
@@ -148,12 +148,11 @@ impl SourceSync {
         if let Some(hold) = &candidate.held {
             return Err(CommitFailure::Forbidden(freeze::hold_message(hold)));
         }
-        let verdict =
-            self.admit_unpushed(&view, candidate, commits, Vec::new(), Webhooks::Required);
+        let verdict = self.admit_unpushed(&view, candidate, commits, Webhooks::Required);
         if verdict.await.map_err(unavailable)? == Verdict::Admitted {
             return Ok(PushEnd::Applied(commit.id));
         }
-        let record = self.store.view().commit_of(MAIN_SOURCE, &commit.id).cloned();
+        let record = self.store.view().commit_of(&self.name, &commit.id).cloned();
         Err(CommitFailure::Refused(record.map(|r| r.status.problems).unwrap_or_default()))
     }
 

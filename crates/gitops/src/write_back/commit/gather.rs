@@ -134,6 +134,7 @@ impl<'g> Draft<'g> {
         let line = message::Line::of(request, &change);
         let lines = [self.lines.as_slice(), std::slice::from_ref(&line)].concat();
         let facts = Facts {
+            per_commit: Default::default(),
             commit: known.commit().clone(),
             spec: CommitSpec { source: MAIN_SOURCE.to_owned(), ..CommitSpec::default() },
             trailers: message::message(&lines, made.manifests.is_empty()).trailers,

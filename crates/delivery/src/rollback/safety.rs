@@ -1,0 +1,282 @@
+//! The rule for automatic rollbacks. A revert is applied only if each of its changes is one of
+//! these:
+//!
+//! 1. A workload whose rollout has not finished returns to its earlier version; with data, only if
+//!    no pod of the failed version was ready and no container started with a new image.
+//! 2. A ConfigMap, Service, Ingress, autoscaler or disruption budget that serves only such
+//!    workloads returns with them.
+//! 3. Another workload or CronJob without data gets its earlier images back, or a hook its earlier
+//!    manifest.
+//! 4. An object that the commits created leaves Git; [`retention`] decides whether it is deleted.
+
+use std::collections::BTreeSet;
+
+use controller_core::stateful_set;
+use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
+use model::{Key, Object};
+use render::{Manifests, edit::Delta};
+use serde_json::Value;
+use state::View;
+
+use super::{
+    relations::{Relations, is_companion, runs_pods},
+    retention,
+};
+use crate::{
+    blocked::Obstacle,
+    data_use,
+    data_use::{DataUse, DataVolumes},
+    fault::Fault,
+    health,
+    repository::changed_objects,
+    stopped, template,
+};
+
+/// The annotation with which a workload counts as one without data while its volumes stay the same.
+const ALLOW_DOWNGRADE: &str = "mainstay.io/allow-downgrade";
+
+/// Labels that tools set on every object of a release. They are not compared.
+const VERSION_LABELS: [&str; 2] = ["app.kubernetes.io/version", "helm.sh/chart"];
+
+/// The places of an object's own metadata and that of its templates.
+const METADATA: [&str; 4] = [
+    "/metadata",
+    "/spec/template/metadata",
+    "/spec/jobTemplate/metadata",
+    "/spec/jobTemplate/spec/template/metadata",
+];
+
+/// Maximum number of fields that a message names.
+const FIELDS_MAX: usize = 3;
+
+/// A revert, planned against what runs now.
+pub(super) struct RevertPlan<'a> {
+    pub(super) view: &'a View,
+    pub(super) source: &'a str,
+    pub(super) fault: &'a Fault,
+    /// The objects of the applied commit.
+    pub(super) running: &'a Manifests,
+    /// The objects after the revert.
+    pub(super) planned: &'a Manifests,
+    /// The objects that the commits at fault changed.
+    pub(super) touched: &'a BTreeSet<Key>,
+}
+
+impl RevertPlan<'_> {
+    /// The changes that the rule does not allow. Those of workloads come first, because they cause
+    /// most of the others.
+    pub(super) fn obstacles(&self) -> Vec<Obstacle> {
+        let mut changed = Vec::from_iter(changed_objects(self.running, self.planned));
+        changed.sort_by_key(|key| !runs_pods(key));
+        let versions = [self.running, self.planned];
+        let companions = changed.iter().filter(|key| is_companion(key));
+        let review = Review {
+            plan: self,
+            relations: Relations::new(self.view, &versions, companions),
+            retained: self.retained(),
+            stopped: stopped::all(self.view, self.source),
+        };
+        let obstacle = |key: &Key| {
+            let reason = review.check(key).err()?;
+            Some(Obstacle { object: Some(key.clone()), reason, git_revert: Vec::new() })
+        };
+        changed.iter().filter_map(obstacle).collect()
+    }
+
+    /// The objects that leave Git and stay in the cluster.
+    pub(super) fn retained(&self) -> BTreeSet<Key> {
+        let removed = self.running.keys().filter(|key| !self.planned.contains(key));
+        let removed: Vec<Key> = removed.cloned().collect();
+        retention::retained(self.view, self.source, &removed, self.planned)
+    }
+
+    /// An object as it is now and as it would be.
+    fn versions(&self, key: &Key) -> (Option<Object>, Option<Object>) {
+        let object = |all: &Manifests| all.object(key).map(|found| found.object);
+        (object(self.running), object(self.planned))
+    }
+}
+
+struct Review<'a> {
+    plan: &'a RevertPlan<'a>,
+    relations: Relations<'a>,
+    retained: BTreeSet<Key>,
+    stopped: BTreeSet<Key>,
+}
+
+impl Review<'_> {
+    /// Checks the change of one object; the error is a sentence about it.
+    fn check(&self, key: &Key) -> Result<(), String> {
+        if !self.plan.touched.contains(key) {
+            return Err(format!(
+                "{key} would change, although the commits at fault did not change it"
+            ));
+        }
+        match self.plan.versions(key) {
+            (_, None) => Ok(()),
+            (_, Some(next)) if is_hook(&next) => Ok(()),
+            (_, Some(next)) if runs_to_completion(&next) => Err(format!("{key} would run again")),
+            (Some(now), Some(next)) if compared(&now) == compared(&next) => Ok(()),
+            (now, Some(next)) if is_companion(key) => self.check_companion(now.as_ref(), &next),
+            (None, Some(_)) => Err(format!("{key} was deleted, and would be created again")),
+            (Some(now), Some(next)) if runs_pods(key) => self.check_workload(&now, &next),
+            (Some(now), Some(next)) => Err(format!(
+                "{key} would get back its earlier {}, and the change may have taken effect",
+                fields(&compared(&now), &compared(&next))
+            )),
+        }
+    }
+
+    fn check_workload(&self, now: &Object, next: &Object) -> Result<(), String> {
+        let (key, view) = (now.key(), self.plan.view);
+        let scaled = view.object(key).zip(next.view());
+        let claims = scaled.map(|(live, next)| stateful_set::claims_scaled_away(view, live, next));
+        if let Some(claim) = claims.iter().flatten().next() {
+            return Err(format!("{key} would be scaled down, which deletes {claim}"));
+        }
+        if self.is_unfinished(key) {
+            return self.check_data(now, next);
+        }
+        if has_data(now, next) {
+            return Err(format!("{key} has data, and its new version is already in use"));
+        }
+        let (now, next) = (without_images(now), without_images(next));
+        if now == next {
+            return Ok(());
+        }
+        Err(format!(
+            "{key} is already rolled out, and would get back its earlier {}",
+            fields(&now, &next)
+        ))
+    }
+
+    /// Checks that the unfinished rollout of a workload cannot have changed its data.
+    fn check_data(&self, now: &Object, next: &Object) -> Result<(), String> {
+        let RevertPlan { view, source, fault, .. } = *self.plan;
+        let key = now.key();
+        let Some(live) = view.object(key).filter(|_| has_data(now, next)) else { return Ok(()) };
+        // Only the pods of a version with data are watched throughout the rollout.
+        if !data_use::has_data(now) {
+            return Err(format!("{key} would return to data that it has not used since"));
+        }
+        let used = DataUse::of(view, source, &fault.commits, live);
+        if used.was_ready {
+            return Err(format!("{key} has data, and a pod of its new version was ready"));
+        }
+        match used.images.difference(&data_use::images(next)).next() {
+            Some(image) => {
+                Err(format!("{key} has data, and a container started with the image {image}"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn check_companion(&self, now: Option<&Object>, next: &Object) -> Result<(), String> {
+        let key = next.key();
+        let served = now.into_iter().chain([next]).map(|one| self.relations.served_by(one));
+        let served: Option<Vec<BTreeSet<Key>>> = served.collect();
+        let served: BTreeSet<Key> = served.into_iter().flatten().flatten().collect();
+        if served.is_empty() {
+            return Err(format!(
+                "{key} would change, and is not known to serve only the failed workloads"
+            ));
+        }
+        match served.iter().find(|workload| !self.goes_back(workload)) {
+            Some(other) => Err(format!("{key} would change, and it also serves {other}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether a workload returns to its earlier version by the first rule, is deleted, or is a
+    /// hook.
+    fn goes_back(&self, key: &Key) -> bool {
+        match self.plan.versions(key) {
+            (None, None) => false,
+            (Some(_), None) => !self.retained.contains(key),
+            (_, Some(next)) if is_hook(&next) => true,
+            (None, Some(_)) => false,
+            (Some(now), Some(next)) => {
+                // With the same template, its pods have had the new configuration all along.
+                let has_own_rollout =
+                    template::starts_rollout(&now, &next) || !has_data(&now, &next);
+                self.is_unfinished(key) && has_own_rollout && self.check_data(&now, &next).is_ok()
+            }
+        }
+    }
+
+    /// Whether the commits at fault started a rollout of a workload that has not finished.
+    fn is_unfinished(&self, key: &Key) -> bool {
+        let RevertPlan { view, source, fault, .. } = *self.plan;
+        let is_changed = |key: &Key| {
+            let commits = view.origin_in(source, key).map(|origin| &*origin.rollouts);
+            commits.unwrap_or_default().iter().any(|id| fault.commits.contains(id))
+        };
+        let configuration = || view.object(key).map(template::configuration).unwrap_or_default();
+        // An earlier release did not record the commits of a failure.
+        let is_member = || {
+            fault.commits.is_empty() || is_changed(key) || configuration().iter().any(is_changed)
+        };
+        kinds::is_workload(key)
+            && (fault.objects.contains(key)
+                || (self.stopped.contains(key) || !health::is_current(view, key)) && is_member())
+    }
+}
+
+fn is_hook(object: &Object) -> bool {
+    runs_pods(object.key()) && kinds::order(object).hook.is_some()
+}
+
+/// Whether an object is a Job, or a pod that is not restarted after it succeeds.
+pub(super) fn runs_to_completion(object: &Object) -> bool {
+    let policy = object.view::<Pod>().and_then(|pod| pod.spec.as_ref()?.restart_policy.as_deref());
+    object.key().is::<Job>() || policy.is_some_and(|policy| policy != "Always")
+}
+
+fn has_data(now: &Object, next: &Object) -> bool {
+    let (before, after) = (DataVolumes::of(next), DataVolumes::of(now));
+    let is_exempt = now.annotation(ALLOW_DOWNGRADE) == Some("true") && before == after;
+    !(is_exempt || before.is_empty() && after.is_empty())
+}
+
+/// An object without the metadata that is not compared.
+fn compared(object: &Object) -> Value {
+    let mut value = object.value();
+    for pointer in METADATA {
+        let Some(Value::Object(metadata)) = value.pointer_mut(pointer) else { continue };
+        for (field, names) in [("labels", &VERSION_LABELS[..]), ("annotations", &[ALLOW_DOWNGRADE])]
+        {
+            let Some(Value::Object(entries)) = metadata.get_mut(field) else { continue };
+            entries.retain(|name, _| !names.contains(&name.as_str()));
+            if entries.is_empty() {
+                metadata.remove(field);
+            }
+        }
+    }
+    value
+}
+
+/// As [`compared`], also without the images and the pull policies that default from their tags.
+fn without_images(object: &Object) -> Value {
+    let mut value = compared(object);
+    let spec = template::pod_spec_pointer(object.key()).and_then(|at| value.pointer_mut(at));
+    let Some(Value::Object(spec)) = spec else { return value };
+    let lists = spec
+        .iter_mut()
+        .filter(|(name, _)| matches!(name.as_str(), "containers" | "initContainers"));
+    for container in lists.filter_map(|(_, list)| list.as_array_mut()).flatten() {
+        if let Some(container) = container.as_object_mut() {
+            container.retain(|field, _| field != "image" && field != "imagePullPolicy");
+        }
+    }
+    value
+}
+
+/// The names of the fields in which two values differ. Their values may be secret.
+fn fields(now: &Value, next: &Value) -> String {
+    let fields = Delta::between(now, next).fields();
+    let named = fields[..fields.len().min(FIELDS_MAX)].join(", ");
+    if fields.len() > FIELDS_MAX { format!("{named} and more") } else { named }
+}
+
+#[cfg(test)]
+mod tests;
