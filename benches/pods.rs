@@ -79,7 +79,8 @@ async fn with_agent(measurement: Measurement) -> Result<()> {
         domain: "cluster.local".into(),
         host: String::new(),
     };
-    let settings = Settings { node: facts, dns, range: PodRange::parse(RANGE) };
+    let settings =
+        Settings { awaits_policies: false, node: facts, dns, range: PodRange::parse(RANGE) };
     let (handle, mut seen, task) = pod_workers::start(machine, settings);
     handle.desired(Objects::default()).await?;
     // The first pod loads the sandbox image.

@@ -52,6 +52,7 @@ impl Agent {
         let machine = PodRuntime::new(node::runtime().await, disk);
         machine.join_pods_to(node::network(RANGE)).await.unwrap();
         let settings = Settings {
+            awaits_policies: false,
             node: NodeFacts {
                 name: NodeName::new("n1"),
                 ip: "172.31.77.1".into(),

@@ -145,7 +145,12 @@ impl Agent {
         let (calls, probes) = (docker.calls(), machine.probes());
         let engine = docker.version().await.unwrap_or_default();
         let facts = facts::find(options.node.clone(), options.address, &engine, &options.dir, port);
-        let settings = Settings { node: facts.node.clone(), dns: PodDns::default(), range: None };
+        let settings = Settings {
+            node: facts.node.clone(),
+            dns: PodDns::default(),
+            range: None,
+            awaits_policies: false,
+        };
         let (pods, observations, pods_task) = pod_workers::start(machine, settings);
         let (health_tx, health) = watch::channel(Health::default());
         let mut tasks = supervisor::CriticalTasks::default();

@@ -150,8 +150,12 @@ impl Node {
     /// Starts the agent, which continues with the desired state on its disk.
     pub(super) fn start_agent(&mut self, now: Timestamp) -> AgentOutput {
         self.epoch += 1;
-        let settings =
-            Settings { node: self.facts.node.clone(), dns: PodDns::default(), range: None };
+        let settings = Settings {
+            node: self.facts.node.clone(),
+            dns: PodDns::default(),
+            range: None,
+            awaits_policies: false,
+        };
         let (pods, effects) = Pods::new(settings);
         if self.is_old {
             self.record.roster = None;
@@ -305,7 +309,6 @@ impl Node {
             | E::PublishDesiredState
             | E::SyncIngress(_)
             | E::SetSearchPaths(_)
-            | E::AwaitProgrammed(_)
             | E::CheckNetwork => {}
         }
         None

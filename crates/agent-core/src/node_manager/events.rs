@@ -128,8 +128,6 @@ pub enum Effect {
         /// The rules for the node's own pods.
         rules: PodRules,
     },
-    /// Wait, for a limited time, until the Service proxy has programmed this generation.
-    AwaitProgrammed(Revision),
     /// Have the Service proxy check the host soon, because a pod may have a new interface.
     CheckNetwork,
 }

@@ -78,6 +78,10 @@ pub struct NodeManager {
     dns: PodDns,
     /// The rules that the proxy was last given.
     pod_rules: PodRules,
+    /// The generation since which the node has had NetworkPolicies.
+    policies_since: Option<Revision>,
+    /// Whether the pods were last told to wait for the rules of the policies.
+    awaits_policies: bool,
     /// The effects of the event that is being applied.
     effects: Vec<Effect>,
 }
@@ -103,6 +107,8 @@ impl NodeManager {
             ranges: None,
             dns: PodDns::default(),
             pod_rules: PodRules::default(),
+            policies_since: None,
+            awaits_policies: false,
             effects: Vec::new(),
         }
     }
@@ -305,12 +311,38 @@ impl NodeManager {
         let nameserver = Some(IpAddr::V4(ranges.pod_range.gateway()));
         self.dns = PodDns { nameserver, domain: self.cluster_domain.clone(), host };
         self.set_search_paths();
+        // The new proxy has programmed nothing yet.
+        self.status.proxy.programmed = None;
+        self.awaits_policies = self.lacks_policy_rules();
+        self.configure_pods();
+        self.effects.push(Effect::StartProxy(ranges));
+    }
+
+    fn configure_pods(&mut self) {
         self.effects.push(Effect::ConfigurePods(Box::new(Settings {
             node: self.status.facts.node.clone(),
             dns: self.dns.clone(),
-            range: Some(ranges.pod_range),
+            range: self.ranges.map(|ranges| ranges.pod_range),
+            awaits_policies: self.awaits_policies,
         })));
-        self.effects.push(Effect::StartProxy(ranges));
+    }
+
+    /// Whether the node has NetworkPolicies, and no rules for them yet. The rules reject any
+    /// address without a known pod, so a pod that starts after them is isolated from its first
+    /// packet.
+    fn lacks_policy_rules(&self) -> bool {
+        let (programmed, newest) = (self.status.proxy.programmed, self.desired.generation);
+        self.policies_since.is_some_and(|since| {
+            !programmed.is_some_and(|generation| (since..=newest).contains(&generation))
+        })
+    }
+
+    /// Makes new pods wait for the rules of the policies, or lets them start.
+    fn update_policy_wait(&mut self) {
+        let awaits = self.lacks_policy_rules();
+        if mem::replace(&mut self.awaits_policies, awaits) != awaits {
+            self.configure_pods();
+        }
     }
 
     fn finish_sync(&mut self) {
@@ -320,15 +352,13 @@ impl NodeManager {
         // Before the rules: once these are reported as programmed, the servers conclude that
         // removed endpoints get no more requests.
         self.effects.push(Effect::SyncIngress(self.desired.objects.clone()));
-        let had_policies = self.pod_rules.isolation.is_some();
         self.pod_rules = PodRules::of(&self.desired.objects, &self.pods);
         self.set_search_paths();
-        // The rules of the first policies are programmed before the pods start. They reject any
-        // address without a known pod, so a new pod is isolated from its first packet.
-        if !had_policies && self.pod_rules.isolation.is_some() && self.ranges.is_some() {
-            self.program_network();
-            self.effects.push(Effect::AwaitProgrammed(self.desired.generation));
-        }
+        // The generations of a new cluster start again.
+        let newest = self.desired.generation;
+        let since = self.policies_since.map_or(newest, |since| since.min(newest));
+        self.policies_since = self.pod_rules.isolation.is_some().then_some(since);
+        self.update_policy_wait();
         self.effects.push(Effect::SyncPods(objects));
         self.program_network();
         self.report_static_pods();
@@ -379,6 +409,7 @@ impl NodeManager {
         if before == self.status.proxy {
             return;
         }
+        self.update_policy_wait();
         if before.repairs != self.status.proxy.repairs {
             self.report_drift(repaired, now);
         }

@@ -155,13 +155,34 @@ fn failed_network_is_retried_with_the_next_update() {
     assert!(names(&run(&mut manager, update(7, &[node()]))).contains("StartProxy"));
 }
 
+/// What the effects tell the pods about waiting for policies, up to the next set of pods.
+fn policy_waits(effects: &[Effect]) -> Vec<bool> {
+    let before_pods = effects.iter().take_while(|effect| !matches!(effect, Effect::SyncPods(_)));
+    let waits = before_pods.filter_map(|effect| match effect {
+        Effect::ConfigurePods(settings) => Some(settings.awaits_policies),
+        _ => None,
+    });
+    waits.collect()
+}
+
+fn policy() -> Object {
+    object("networking.k8s.io/v1", "NetworkPolicy", "p", json!({"podSelector": {}}))
+}
+
 #[test]
 fn pods_wait_only_for_the_rules_of_the_first_policy() {
-    let policy = object("networking.k8s.io/v1", "NetworkPolicy", "p", json!({"podSelector": {}}));
-    let (mut manager, objects) = (connected(&[node()]), [node(), pod(), policy]);
-    let first = names(&run(&mut manager, update(6, &objects)));
-    assert!(first.contains("ProgramNetwork AwaitProgrammed SyncPods"), "{first}");
-    assert!(!names(&run(&mut manager, update(7, &objects))).contains("AwaitProgrammed"));
+    let (mut manager, objects) = (connected(&[node()]), [node(), pod(), policy()]);
+    assert_eq!(policy_waits(&run(&mut manager, update(6, &objects))), [true]);
+    assert!(policy_waits(&run(&mut manager, programmed(5))).is_empty());
+    assert_eq!(policy_waits(&run(&mut manager, programmed(6))), [false]);
+    assert!(policy_waits(&run(&mut manager, update(7, &objects))).is_empty());
+}
+
+#[test]
+fn pods_wait_for_the_rules_of_a_policy_that_came_before_the_network() {
+    let mut manager = connected(&[pod(), policy()]);
+    assert_eq!(policy_waits(&run(&mut manager, update(6, &[node(), pod(), policy()]))), [true]);
+    assert_eq!(policy_waits(&run(&mut manager, programmed(6))), [false]);
 }
 
 #[test]

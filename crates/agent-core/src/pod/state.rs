@@ -67,6 +67,8 @@ pub struct PodState {
     pub disk_is_full: bool,
     /// Whether the node's pod network can take pods.
     pub network_ready: bool,
+    /// Whether the rules of the NetworkPolicies are not programmed yet.
+    pub awaits_policies: bool,
     /// The agent's memory of the pod.
     pub memory: Memory,
     /// The pod's last status: from this agent, or else from an earlier agent, as the server has it.

@@ -384,8 +384,8 @@ fn waiting(
     seen: &PodState,
     now: Timestamp,
 ) -> ContainerState {
-    let (mut reason, message) =
-        wait_reason(want, spec, seen, now).unwrap_or_else(|| (CREATING.to_owned(), String::new()));
+    let (mut reason, message) = wait_reason(want, spec, seen, now)
+        .unwrap_or_else(|| (CREATING.to_owned(), policy_wait(want, seen)));
     // Kubernetes' reason for all containers of a pod with init containers, even for these.
     if reason == CREATING && !want.init.is_empty() {
         "PodInitializing".clone_into(&mut reason);
@@ -393,6 +393,13 @@ fn waiting(
     let message = Some(message).filter(|m| !m.is_empty());
     let waiting = ContainerStateWaiting { reason: Some(reason), message };
     ContainerState { waiting: Some(waiting), ..ContainerState::default() }
+}
+
+/// The message of a pod whose sandbox waits for the rules of the NetworkPolicies; else empty.
+fn policy_wait(want: &Assignment, seen: &PodState) -> String {
+    let waits = seen.awaits_policies && !want.sandbox.host_network && seen.sandbox.is_none();
+    let message = "waiting for the node to program the rules of the NetworkPolicies";
+    if waits { message.to_owned() } else { String::new() }
 }
 
 /// Why a container waits for its image, configuration or back-off: reason and message.
@@ -455,7 +462,7 @@ fn conditions(
     let sandbox = match seen.memory.failures.get(SANDBOX) {
         _ if sandbox_runs(seen) => yes(),
         Some(failure) => no("", failure.message.clone()),
-        None => no("", String::new()),
+        None => no("", policy_wait(want, seen)),
     };
     let list = [
         ("PodReadyToStartContainers", sandbox),

@@ -183,7 +183,7 @@ fn begin(want: &Assignment, seen: &PodState, now: Timestamp) -> Step {
     if want.volumes.iter().any(|v| v.source.is_err()) {
         return Step::Wait(None);
     }
-    if !seen.network_ready && !want.sandbox.host_network {
+    if (!seen.network_ready || seen.awaits_policies) && !want.sandbox.host_network {
         return Step::Wait(None);
     }
     if let Some(step) = after_failure(seen, SANDBOX, now) {

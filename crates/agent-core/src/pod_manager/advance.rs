@@ -120,6 +120,7 @@ impl Pods {
                 .and_then(|(want, sandbox)| whole_pod_since(want, sandbox, &found.containers)),
             disk_is_full: self.disk_is_full,
             network_ready: self.settings.range.is_some(),
+            awaits_policies: self.settings.awaits_policies,
             memory: pod.memory.clone(),
             previous: pod.status.clone(),
             start_time: Some(pod.start_time),

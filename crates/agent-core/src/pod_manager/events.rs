@@ -34,6 +34,8 @@ pub struct Settings {
     pub dns: PodDns,
     /// The node's pod range; `None` until the server has sent one.
     pub range: Option<PodRange>,
+    /// Whether new pods wait for the rules of the NetworkPolicies.
+    pub awaits_policies: bool,
 }
 
 /// An event for the driver of pods.

@@ -188,6 +188,7 @@ fn settings() -> Settings {
         },
         dns: PodDns::default(),
         range: PodRange::parse("10.244.1.0/24"),
+        awaits_policies: false,
     }
 }
 
@@ -393,6 +394,21 @@ fn restarted_agent_adopts_or_removes_pods_only_once_desired_state_is_known() {
     let done = &node.machine.deeds[deeds..];
     assert!(done.iter().all(|d| d.contains("orphan")), "{done:#?}");
     assert!(!node.machine.pods.contains_key("u2"));
+}
+
+#[test]
+fn new_pod_waits_for_the_rules_of_the_policies_however_long_they_take() {
+    let mut node = Node::new();
+    node.apply(Event::Settings(Box::new(Settings { awaits_policies: true, ..settings() })));
+    node.desire(&[pod("web", "u1")]).wait(3600);
+    assert_eq!(node.machine.running(), [""; 0]);
+    let status = json!(node.reports["web"].status);
+    assert_eq!(
+        status["containerStatuses"][0]["state"]["waiting"]["message"],
+        "waiting for the node to program the rules of the NetworkPolicies"
+    );
+    node.apply(Event::Settings(Box::new(settings())));
+    assert_eq!(node.rest().phase("web"), "Running");
 }
 
 /// A node that lost its disk still has the directories that pods had in memory.

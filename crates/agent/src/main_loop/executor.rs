@@ -69,7 +69,6 @@ impl Executor {
             Effect::ProgramNetwork { generation, objects, rules } => {
                 self.network.program(generation, objects, rules);
             }
-            Effect::AwaitProgrammed(generation) => self.network.await_programmed(generation).await,
             Effect::CheckNetwork => self.network.check(),
         }
         None

@@ -6,7 +6,6 @@ use std::{
     future::pending,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
-    time::Duration,
 };
 
 use agent_core::{
@@ -32,9 +31,6 @@ use crate::{
     },
     options::Options,
 };
-
-/// Maximum time that new pods wait for the rules of the node's first policies.
-const POLICIES_TIME: Duration = Duration::from_secs(10);
 
 /// The file that lists the node's own resolvers.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -154,14 +150,6 @@ impl NodeNetwork {
         let Some(proxy) = &self.proxy else { return };
         let PodRules { host_ports, isolation } = rules;
         proxy.desire(ProxyInput { generation, objects, host_ports, isolation, is_stopping: false });
-    }
-
-    pub(super) async fn await_programmed(&self, generation: Revision) {
-        let Some(mut report) = self.proxy.as_ref().map(Proxy::report) else { return };
-        let programmed = report.wait_for(|report| report.programmed >= Some(generation));
-        if tokio::time::timeout(POLICIES_TIME, programmed).await.is_err() {
-            tracing::error!(event = "pods start without the rules of their policies");
-        }
     }
 
     pub(super) fn check(&self) {
