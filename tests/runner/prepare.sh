@@ -18,7 +18,7 @@ missing_packages() {
   local pair
   for pair in git:git cc:gcc pkg-config:pkg-config cmake:cmake ip:iproute2 \
     iptables:iptables nft:nftables conntrack:conntrack dockerd:docker.io sshd:openssh-server \
-    ssh-keygen:openssh-client shellcheck:shellcheck; do
+    ssh-keygen:openssh-client shellcheck:shellcheck openssl:openssl; do
     PATH="$PATH:/usr/sbin:/sbin" command -v "${pair%%:*}" >/dev/null || say "${pair#*:}"
   done
   [ -e /usr/include/openssl/ssl.h ] || say libssl-dev

@@ -236,31 +236,51 @@ pub struct IngressConfig {
     /// Addresses and ranges of load balancers whose `X-Forwarded-For`, `-Proto`, `-Host` and
     /// `-Port` headers are trusted.
     pub trusted_proxies: Vec<String>,
-    /// Whether the trusted proxies start each connection with a PROXY protocol header (version 1 or
-    /// 2).
+    /// Addresses and ranges of load balancers that start each connection with a PROXY protocol
+    /// header (version 1 or 2).
+    pub proxy_protocol_sources: Vec<String>,
+    /// Without `proxyProtocolSources`: whether `trustedProxies` lists those sources instead, so
+    /// that no `X-Forwarded-…` header is trusted.
     pub proxy_protocol: bool,
     /// The `max-age` of the `Strict-Transport-Security` header in HTTPS responses from Ingresses,
     /// in seconds. 0 omits the header.
     pub hsts_seconds: u64,
 }
 
+/// The peers that may report the address of a client.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrustedPeers {
+    /// Those that report it in `X-Forwarded-For`.
+    pub by_header: Vec<kinds::Network>,
+    /// Those that report it with the PROXY protocol.
+    pub by_proxy_protocol: Vec<kinds::Network>,
+}
+
 impl IngressConfig {
-    /// The ranges of the trusted proxies; the error names the field and the fix.
-    pub fn trusted_ranges(&self) -> Result<Vec<kinds::Network>, String> {
-        if self.proxy_protocol && self.trusted_proxies.is_empty() {
+    /// The peers that may report the address of a client; the error names the field and the fix.
+    pub fn trusted_peers(&self) -> Result<TrustedPeers, String> {
+        let ranges = |field: &str, texts: &[String]| -> Result<Vec<_>, String> {
+            let range = |text: &String| {
+                kinds::Network::parse(text).ok_or_else(|| {
+                    format!(
+                        "ingress.{field}: invalid value {text:?}; use an address or a CIDR range such as \
+                         10.0.0.0/8"
+                    )
+                })
+            };
+            texts.iter().map(range).collect()
+        };
+        let by_header = ranges("trustedProxies", &self.trusted_proxies)?;
+        let by_proxy_protocol = ranges("proxyProtocolSources", &self.proxy_protocol_sources)?;
+        if !self.proxy_protocol || !by_proxy_protocol.is_empty() {
+            return Ok(TrustedPeers { by_header, by_proxy_protocol });
+        }
+        if by_header.is_empty() {
             return Err(
-                "ingress.proxyProtocol: requires ingress.trustedProxies; list the load balancers there".into()
+                "ingress.proxyProtocol: requires ingress.proxyProtocolSources; list the load balancers there".into()
             );
         }
-        let range = |text: &String| {
-            kinds::Network::parse(text).ok_or_else(|| {
-                format!(
-                    "ingress.trustedProxies: invalid value {text:?}; use an address or a CIDR range such as \
-                     10.0.0.0/8"
-                )
-            })
-        };
-        self.trusted_proxies.iter().map(range).collect()
+        Ok(TrustedPeers { by_header: Vec::new(), by_proxy_protocol: by_header })
     }
 }
 
@@ -271,6 +291,7 @@ impl Default for IngressConfig {
             http: SocketAddr::from(([0, 0, 0, 0], 80)),
             https: SocketAddr::from(([0, 0, 0, 0], 443)),
             trusted_proxies: Vec::new(),
+            proxy_protocol_sources: Vec::new(),
             proxy_protocol: false,
             // A year, as in ingress-nginx.
             hsts_seconds: 31_536_000,
@@ -291,7 +312,7 @@ impl AgentConfig {
             });
         };
         omit(&mut own, &usual, &["volumes"]);
-        let new = ["trustedProxies", "proxyProtocol", "hstsSeconds"];
+        let new = ["trustedProxies", "proxyProtocolSources", "proxyProtocol", "hstsSeconds"];
         omit(&mut own["ingress"], &usual["ingress"], &new);
         serde_yaml::to_string(&own)
     }
@@ -336,5 +357,24 @@ mod tests {
         }
         config.ingress.hsts_seconds = 0;
         assert!(config.to_stored_yaml().unwrap().contains("hstsSeconds: 0"));
+    }
+
+    #[test]
+    fn proxy_protocol_alone_trusts_no_forwarded_header() {
+        let peers =
+            |text: &str| serde_yaml::from_str::<IngressConfig>(text).unwrap().trusted_peers();
+        let range = |text| vec![kinds::Network::parse(text).unwrap()];
+        assert_eq!(
+            peers("{trustedProxies: [0.0.0.0/0], proxyProtocol: true}"),
+            Ok(TrustedPeers { by_header: vec![], by_proxy_protocol: range("0.0.0.0/0") })
+        );
+        assert_eq!(
+            peers("{trustedProxies: [192.0.2.0/24], proxyProtocolSources: [10.0.0.0/8]}"),
+            Ok(TrustedPeers {
+                by_header: range("192.0.2.0/24"),
+                by_proxy_protocol: range("10.0.0.0/8")
+            })
+        );
+        assert!(peers("{proxyProtocol: true}").unwrap_err().contains("proxyProtocolSources"));
     }
 }

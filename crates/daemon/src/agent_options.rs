@@ -67,6 +67,7 @@ pub async fn own_address(config: &AgentConfig) -> IpAddr {
 /// The options of the agent in `dir`, on a node with this address.
 pub fn options(dir: &Path, config: &AgentConfig, address: IpAddr) -> Result<agent::Options, Error> {
     let node = node_name(config)?;
+    let peers = config.ingress.trusted_peers().map_err(Error::InvalidInput)?;
     Ok(agent::Options {
         dir: dir.to_owned(),
         memory: PathBuf::from("/run/mainstay").join(node.as_str()),
@@ -93,8 +94,8 @@ pub fn options(dir: &Path, config: &AgentConfig, address: IpAddr) -> Result<agen
             https: config.ingress.https,
         }),
         ingress_options: ingress::Options {
-            trusted_proxies: config.ingress.trusted_ranges().map_err(Error::InvalidInput)?,
-            proxy_protocol: config.ingress.proxy_protocol,
+            trusted_proxies: peers.by_header,
+            proxy_protocol_sources: peers.by_proxy_protocol,
             hsts_seconds: config.ingress.hsts_seconds,
         },
     })

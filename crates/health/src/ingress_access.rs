@@ -5,9 +5,10 @@ use k8s_openapi::api::{
     networking::v1::{Ingress, IngressClass},
 };
 use kinds::{
-    HostOwners, IngressSettings, external_name, is_own_ingress, may_alias, service_of_host,
+    Access, HostOwners, IngressSettings, authority_fault, external_name, is_own_ingress, may_alias,
+    password_fault, service_of_host,
 };
-use model::Object;
+use model::{Key, Object};
 use state::View;
 
 use crate::value::Health;
@@ -27,10 +28,7 @@ pub fn access_fault(view: &View, object: &Object) -> Option<Health> {
         return Some(Health::fault(ACCESS_DENIED, &format!("{}: {}", fault.field, fault.message)));
     }
     let access = IngressSettings::of(ingress).access;
-    let mut secrets =
-        access.login.map(|l| l.secret).into_iter().chain(access.client.map(|c| c.secret));
-    if let Some(secret) = secrets.find(|key| view.object(key).is_none()) {
-        let message = format!("{secret} does not exist, so no client can authenticate");
+    if let Some(message) = secret_fault(view, &access) {
         return Some(Health::fault(ACCESS_DENIED, &message));
     }
     let exists = |namespace: &str, name: &str| view.get::<Service>(namespace, name).is_some();
@@ -50,6 +48,18 @@ pub fn access_fault(view: &View, object: &Object) -> Option<Health> {
     let mut hosts = rules.filter_map(|rule| rule.host.as_deref());
     let refusal = hosts.find_map(|host| owners.refusal(&object.key().namespace, host))?;
     Some(Health::fault("HostReserved", &refusal))
+}
+
+/// The message about a Secret with which clients cannot authenticate.
+fn secret_fault(view: &View, access: &Access) -> Option<String> {
+    let check = |key: &Key, fault: &dyn Fn(&Object) -> Option<String>| match view.object(key) {
+        Some(secret) => Some(format!("{key} {}", fault(secret)?)),
+        None => Some(format!("{key} does not exist, so no client can authenticate")),
+    };
+    let (login, client) = (access.login.as_ref(), access.client.as_ref());
+    let of_login = login.and_then(|login| check(&login.secret, &|s| password_fault(login, s)));
+    of_login
+        .or_else(|| check(&client?.secret, &|secret| authority_fault(secret, view.applied_at())))
 }
 
 /// The message about a backend whose `externalName` leads to another namespace without a grant.

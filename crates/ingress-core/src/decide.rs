@@ -130,9 +130,16 @@ impl Routes {
         match by_route.filter(|found| Some(found.precision) >= precision) {
             Some(found) => found.decide(request),
             None => match by_ingress {
-                Some(found) => self.decide_by_ingress(&found, request).unwrap_or_else(|answer| {
-                    Decision::Answer(Answer { route: Some(found.route.clone()), ..answer })
-                }),
+                Some(found) => {
+                    self.decide_by_ingress(&found, request).unwrap_or_else(|mut answer| {
+                        // Without these, a browser would hide a 401 or 403 from the page.
+                        let cors = found.route.settings.cors.iter();
+                        answer
+                            .headers
+                            .extend(cors.flat_map(|cors| cors::of_ingress(cors, request)));
+                        Decision::Answer(Answer { route: Some(found.route.clone()), ..answer })
+                    })
+                }
                 // Load balancers probe this path without a host.
                 None if request.path == "/healthz" => Decision::Answer(Answer::new(200, "")),
                 None => Decision::Answer(Answer::new(404, "no route matches this URL")),
@@ -179,7 +186,7 @@ impl Routes {
             None => Vec::new(),
         };
         if settings.cors.is_some() && request.method == "OPTIONS" {
-            return Err(Answer { headers, ..Answer::new(204, "") });
+            return Err(Answer::new(204, ""));
         }
         if let Some(login) = &settings.access.login {
             match found.route.users.admit((request.header)("authorization")) {

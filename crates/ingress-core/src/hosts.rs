@@ -109,10 +109,15 @@ impl Hosts {
         by_path.or_else(rest)
     }
 
-    /// Whether the most specific host for a name has a rule for the certificates of clients.
-    pub(super) fn has_client_rule(&self, name: &str) -> bool {
+    /// The rules for the certificates of clients of the most specific host for a name.
+    pub(super) fn client_rules(&self, name: &str) -> Vec<&ClientRule> {
         let host = candidates(name).find_map(|name| self.0.get(&name));
-        host.is_some_and(|host| host.client.is_some())
+        let Some(host) = host.filter(|host| host.client.is_some()) else { return Vec::new() };
+        let of_paths = host.paths.iter().filter_map(|(_, route)| route.client.as_deref());
+        let mut rules: Vec<&ClientRule> =
+            host.client.as_deref().into_iter().chain(of_paths).collect();
+        rules.dedup();
+        rules
     }
 }
 

@@ -48,8 +48,8 @@ pub use decide::{Answer, AuthRequest, Decision, Forward};
 pub use gateway::{Changes, Mirror};
 pub use hosts::host_of;
 pub use kinds::{
-    BackendProtocol, ExternalAuth, INGRESS_CONDITION, IngressSettings, Network, TlsFault,
-    TlsSecret,
+    BackendProtocol, ClientAuthMode, ExternalAuth, INGRESS_CONDITION, IngressSettings, Network,
+    TlsFault, TlsSecret,
     networking::gateway::{Header, HeaderChanges},
     tls_secret, validity,
 };
@@ -111,9 +111,9 @@ impl Routes {
         Self { hosts, certificates, gateways, answers, owners }
     }
 
-    /// Whether a client that connects to a host is asked for a certificate.
-    pub fn requests_certificate(&self, host: &str) -> bool {
-        self.hosts.has_client_rule(host)
+    /// The rules for the certificates of a host's clients; none if they are not asked for one.
+    pub fn client_rules(&self, host: &str) -> Vec<&ClientRule> {
+        self.hosts.client_rules(host)
     }
 
     /// The certificate for a host; `None` if no Ingress has a readable one.

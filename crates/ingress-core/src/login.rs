@@ -14,10 +14,6 @@ use sha2::Sha256;
 
 use super::md5_crypt;
 
-/// The highest cost of a bcrypt hash, at which one check takes a quarter of a second. Each further
-/// step doubles that.
-const COST_MAX: u32 = 12;
-
 /// Maximum size in bytes of a password, as for `htpasswd`: MD5 hashes it a thousand times.
 const PASSWORD_BYTES_MAX: usize = 255;
 
@@ -99,7 +95,7 @@ impl User {
         let cost = self.hash.split('$').nth(2).and_then(|cost| cost.parse::<u32>().ok());
         if self.password.0.get().is_some_and(|known| is_same(known, &digest)) {
             Admission::Granted
-        } else if cost.is_some_and(|cost| cost <= COST_MAX) {
+        } else if cost.is_some_and(|cost| cost <= kinds::BCRYPT_COST_MAX) {
             Admission::Unknown(PasswordCheck { user: self.clone(), password: password.to_owned() })
         } else {
             Admission::Denied
@@ -120,8 +116,7 @@ impl Users {
         if login.is_map {
             return Self(texts.into_iter().map(|(n, hash)| (n, user(hash.trim()))).collect());
         }
-        let lines = texts.get("auth").map(|text| text.lines()).into_iter().flatten();
-        let users = lines.filter_map(|line| line.trim().split_once(':'));
+        let users = texts.get("auth").into_iter().flat_map(|text| kinds::htpasswd_entries(text));
         Self(users.map(|(name, hash)| (name.to_owned(), user(hash))).collect())
     }
 

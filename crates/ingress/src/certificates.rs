@@ -2,12 +2,15 @@
 
 use std::{collections::BTreeMap, fmt, io, net::IpAddr, sync::Arc};
 
-use ingress_core::{Certificate, Routes, TlsSecret, host_of};
+use ingress_core::{Certificate, ClientRule, Routes, TlsSecret, host_of};
 use rustls::{
     CertificateError, InconsistentKeys, ServerConfig,
-    crypto::ring::default_provider,
+    crypto::{CryptoProvider, ring::default_provider},
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    server::{Acceptor, ClientHello, NoClientAuth, ResolvesServerCert, danger::ClientCertVerifier},
+    server::{
+        Acceptor, ClientHello, NoClientAuth, ResolvesServerCert, ServerSessionMemoryCache,
+        danger::ClientCertVerifier,
+    },
     sign::{CertifiedKey, SigningKey},
 };
 use tokio::{net::TcpStream, sync::watch};
@@ -20,6 +23,9 @@ use crate::{
 
 /// Days for which the proxy's own certificate is valid; each start creates a new one.
 const DEFAULT_DAYS: i64 = 365;
+
+/// Maximum number of TLS sessions with client certificates that can be resumed.
+const SESSIONS_MAX: usize = 256;
 
 /// Routes, and the keys of their hosts.
 #[derive(Debug, Default)]
@@ -108,30 +114,45 @@ impl Certificates {
     }
 }
 
-/// The two TLS configurations; the requested host selects one.
+/// The TLS configuration of a port.
 pub(super) struct Tls {
     certificates: Arc<Certificates>,
+    provider: Arc<CryptoProvider>,
+    /// For hosts that do not ask the client for a certificate, for which browsers show a dialog.
     plain: Arc<ServerConfig>,
-    /// Asks the client for a certificate, for which browsers show a dialog.
-    mutual: Arc<ServerConfig>,
+    /// The sessions of the hosts that do; a session without a certificate must not resume there.
+    mutual_sessions: Arc<ServerSessionMemoryCache>,
+}
+
+/// A configuration that offers HTTP/2 to clients that support it.
+fn config(
+    provider: &Arc<CryptoProvider>,
+    certificates: &Arc<Certificates>,
+    verifier: Arc<dyn ClientCertVerifier>,
+) -> Result<ServerConfig, rustls::Error> {
+    let mut config = ServerConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(certificates.clone());
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Ok(config)
 }
 
 impl Tls {
-    /// Both offer HTTP/2 to clients that support it.
     pub(super) fn new(certificates: Certificates) -> Result<Arc<Self>, rustls::Error> {
-        let certificates = Arc::new(certificates);
-        let provider = Arc::new(default_provider());
-        let config = |verifier: Arc<dyn ClientCertVerifier>| {
-            let mut config = ServerConfig::builder_with_provider(provider.clone())
-                .with_safe_default_protocol_versions()?
-                .with_client_cert_verifier(verifier)
-                .with_cert_resolver(certificates.clone());
-            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-            Ok::<_, rustls::Error>(Arc::new(config))
-        };
-        let mutual = config(Arc::new(AnyClient(provider.signature_verification_algorithms)))?;
-        let plain = config(Arc::new(NoClientAuth))?;
-        Ok(Arc::new(Self { certificates, plain, mutual }))
+        let (certificates, provider) = (Arc::new(certificates), Arc::new(default_provider()));
+        let plain = Arc::new(config(&provider, &certificates, Arc::new(NoClientAuth))?);
+        let mutual_sessions = ServerSessionMemoryCache::new(SESSIONS_MAX);
+        Ok(Arc::new(Self { certificates, provider, plain, mutual_sessions }))
+    }
+
+    /// The configuration that asks a client for a certificate under these rules.
+    fn mutual(&self, rules: &[&ClientRule]) -> io::Result<Arc<ServerConfig>> {
+        let verifier = AnyClient::new(self.provider.signature_verification_algorithms, rules);
+        let config = config(&self.provider, &self.certificates, Arc::new(verifier));
+        let mut config = config.map_err(io::Error::other)?;
+        config.session_storage = self.mutual_sessions.clone();
+        Ok(Arc::new(config))
     }
 
     /// Completes the handshake with a client.
@@ -144,9 +165,10 @@ impl Tls {
         let host = host_of(start.client_hello().server_name().unwrap_or_default());
         let table = self.certificates.table.borrow().clone();
         let is_dedicated = table.routes.is_dedicated(destination);
-        let is_mutual = !is_dedicated && table.routes.requests_certificate(&host);
+        let rules = if is_dedicated { Vec::new() } else { table.routes.client_rules(&host) };
+        let is_mutual = !rules.is_empty();
+        let mut config = if is_mutual { self.mutual(&rules)? } else { self.plain.clone() };
         drop(table);
-        let mut config = if is_mutual { &self.mutual } else { &self.plain }.clone();
         if is_dedicated {
             let shared = Certificates::clone(&self.certificates);
             let own = Certificates { dedicated: Some(destination), ..shared };

@@ -4,30 +4,31 @@
 //! is checked for each request, because one connection may carry requests for Ingresses with
 //! different CAs.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, PoisonError},
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hyper::{HeaderMap, header::HeaderValue};
-use ingress_core::{CertificateState, ClientRule};
+use ingress_core::{CertificateState, ClientAuthMode, ClientRule};
+use openssl::asn1::Asn1Object;
 use rustls::{
-    DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
+    DigitallySignedStruct, DistinguishedName, SignatureScheme,
     client::danger::HandshakeSignatureValid,
     crypto::{
-        WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+        WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
         verify_tls13_signature_with_raw_key,
     },
-    pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime, pem::PemObject},
-    server::{
-        WebPkiClientVerifier,
-        danger::{ClientCertVerified, ClientCertVerifier},
-    },
+    pki_types::{CertificateDer, UnixTime, pem::PemObject},
+    server::danger::{ClientCertVerified, ClientCertVerifier},
 };
-use x509_parser::{
-    objects::{oid_registry, oid2abbrev},
-    prelude::{AttributeTypeAndValue, X509Name},
-};
+use x509_parser::prelude::{AttributeTypeAndValue, X509Name};
 
-use crate::version_1;
+use crate::{client_chain, version_1};
+
+/// Maximum bytes of the names of CAs in a handshake; if there are more, none is sent.
+const HINT_BYTES_MAX: usize = 16 << 10;
 
 /// The headers that describe the client certificate to pods, as in ingress-nginx.
 pub(crate) const HEADERS: [&str; 4] =
@@ -52,7 +53,13 @@ impl ClientCertificate {
         let Some((own, issuers)) = chain.split_first() else { return CertificateState::Absent };
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.take_if(|(known, _)| known != rule);
-        let check = || (rule.clone(), verify(own, issuers, rule).is_some());
+        let issuers = &issuers[..issuers.len().min(rule.settings.depth)];
+        let check = || {
+            (
+                rule.clone(),
+                client_chain::is_valid(own, issuers, &rule.authorities, &rule.revocations),
+            )
+        };
         let (_, is_valid) = last.get_or_insert_with(check);
         if *is_valid { CertificateState::Valid } else { CertificateState::Invalid }
     }
@@ -80,50 +87,28 @@ impl ClientCertificate {
     }
 }
 
-/// `None` unless the certificate is valid, also when the authorities cannot be read.
-fn verify(
-    own: &CertificateDer<'_>,
-    issuers: &[CertificateDer<'_>],
-    rule: &ClientRule,
-) -> Option<()> {
-    let issuers = &issuers[..issuers.len().min(rule.settings.depth)];
-    if version_1::public_key(own).is_some() {
-        // Revocation lists are not applied to such a certificate, so it is denied if there are any.
-        let is_valid = version_1::is_valid(own, issuers, &rule.authorities).ok()?;
-        return (is_valid && rule.revocations.is_empty()).then_some(());
-    }
-    let mut roots = RootCertStore::empty();
-    for authority in CertificateDer::pem_slice_iter(&rule.authorities) {
-        roots.add(authority.ok()?).ok()?;
-    }
-    let revocations = CertificateRevocationListDer::pem_slice_iter(&rule.revocations);
-    let revocations = revocations.collect::<Result<Vec<_>, _>>().ok()?;
-    if revocations.is_empty() && !rule.revocations.is_empty() {
-        return None;
-    }
-    let provider = Arc::new(ring::default_provider());
-    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-    let verifier = builder.with_crls(revocations).build().ok()?;
-    verifier.verify_client_cert(own, issuers, UnixTime::now()).ok().map(drop)
-}
-
-/// A name in the form of RFC 2253: `CN=ann,O=shop`.
+/// A name in the form of RFC 2253, as OpenSSL prints it for nginx: `CN=ann,O=shop`.
 fn distinguished_name(name: &X509Name<'_>) -> String {
     let attribute = |attribute: &AttributeTypeAndValue<'_>| {
-        let kind = attribute.attr_type();
-        let kind =
-            oid2abbrev(kind, oid_registry()).map_or_else(|_| kind.to_string(), str::to_owned);
-        let escaped = attribute.attr_value().data.iter().map(|byte| match byte {
+        let id = attribute.attr_type().to_id_string();
+        let known = Asn1Object::from_str(&id).map(|object| object.nid()).ok();
+        let known = known.filter(|nid| nid.as_raw() != 0).and_then(|nid| nid.short_name().ok());
+        let value = attribute.attr_value().data;
+        let escaped = value.iter().enumerate().map(|(index, byte)| match byte {
             b',' | b'+' | b'"' | b'\\' | b'<' | b'>' | b';' => format!("\\{}", char::from(*byte)),
+            b'#' if index == 0 => "\\#".to_owned(),
+            b' ' if index == 0 || index + 1 == value.len() => "\\ ".to_owned(),
             b' '..=b'~' => char::from(*byte).to_string(),
             _ => format!("\\{byte:02X}"),
         });
-        format!("{kind}={}", escaped.collect::<String>())
+        format!("{}={}", known.unwrap_or(&id), escaped.collect::<String>())
     };
-    let parts = name.iter().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+"));
-    let mut parts: Vec<String> = parts.collect();
-    parts.reverse();
-    parts.join(",")
+    let reversed = |mut parts: Vec<String>, separator: &str| {
+        parts.reverse();
+        parts.join(separator)
+    };
+    let parts = name.iter().map(|part| reversed(part.iter().map(attribute).collect(), "+"));
+    reversed(parts.collect(), ",")
 }
 
 /// A certificate in PEM, encoded as a value of a query.
@@ -140,7 +125,31 @@ fn escaped_pem(certificate: &[u8]) -> String {
 
 /// Asks clients for a certificate, and accepts any whose key they have.
 #[derive(Debug)]
-pub(crate) struct AnyClient(pub(crate) WebPkiSupportedAlgorithms);
+pub(crate) struct AnyClient {
+    algorithms: WebPkiSupportedAlgorithms,
+    /// The names of the CAs, by which clients select a certificate.
+    hints: Vec<DistinguishedName>,
+}
+
+impl AnyClient {
+    /// Names the CAs of these rules, unless one of them also admits certificates of other CAs.
+    pub(crate) fn new(algorithms: WebPkiSupportedAlgorithms, rules: &[&ClientRule]) -> Self {
+        let all = rules.iter().flat_map(|rule| CertificateDer::pem_slice_iter(&rule.authorities));
+        let subject = |authority: CertificateDer<'_>| {
+            let (_, parsed) = x509_parser::parse_x509_certificate(&authority).ok()?;
+            Some(parsed.subject().as_raw().to_vec())
+        };
+        let mut names: BTreeSet<Vec<u8>> = all.flatten().filter_map(subject).collect();
+        let needs_ca = |rule: &&ClientRule| {
+            matches!(rule.settings.mode, ClientAuthMode::Required | ClientAuthMode::Optional)
+        };
+        if !rules.iter().all(needs_ca) || names.iter().map(Vec::len).sum::<usize>() > HINT_BYTES_MAX
+        {
+            names.clear();
+        }
+        Self { algorithms, hints: names.into_iter().map(DistinguishedName::from).collect() }
+    }
+}
 
 impl ClientCertVerifier for AnyClient {
     fn client_auth_mandatory(&self) -> bool {
@@ -148,7 +157,7 @@ impl ClientCertVerifier for AnyClient {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
+        &self.hints
     }
 
     fn verify_client_cert(
@@ -167,8 +176,10 @@ impl ClientCertVerifier for AnyClient {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         match version_1::public_key(certificate) {
-            Some(key) => version_1::verify_tls12_signature(message, &key, signature, &self.0),
-            None => verify_tls12_signature(message, certificate, signature, &self.0),
+            Some(key) => {
+                version_1::verify_tls12_signature(message, &key, signature, &self.algorithms)
+            }
+            None => verify_tls12_signature(message, certificate, signature, &self.algorithms),
         }
     }
 
@@ -179,14 +190,17 @@ impl ClientCertVerifier for AnyClient {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         match version_1::public_key(certificate) {
-            Some(key) => {
-                verify_tls13_signature_with_raw_key(message, &key.raw.into(), signature, &self.0)
-            }
-            None => verify_tls13_signature(message, certificate, signature, &self.0),
+            Some(key) => verify_tls13_signature_with_raw_key(
+                message,
+                &key.raw.into(),
+                signature,
+                &self.algorithms,
+            ),
+            None => verify_tls13_signature(message, certificate, signature, &self.algorithms),
         }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        self.algorithms.supported_schemes()
     }
 }

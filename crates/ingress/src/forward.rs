@@ -31,7 +31,7 @@ use tokio::{
 };
 
 use super::{
-    body::{Answer, FromClient, FromPod, Progress},
+    body::{Answer, FromClient, FromPod, Progress, Timeouts},
     certificates::Table,
     client_certificate::{self, ClientCertificate},
     counts::Counts,
@@ -265,11 +265,11 @@ impl Forwarder {
         let mut cookies = HeaderMap::new();
         let external = settings.access.external.as_ref();
         if let Some((auth, external)) = forward.auth.as_deref().zip(external) {
-            headers::remove(&mut parts.headers, &external.response_headers);
             // Boxed, so that the future of every other request is smaller.
             let verdict = Box::pin(self.authenticate(auth, external, &parts.headers, &host));
             match verdict.await.ok_or(NO_VERDICT)? {
                 Verdict::Allow(grant) => {
+                    headers::remove(&mut parts.headers, &external.response_headers);
                     parts.headers.extend(grant.identity);
                     cookies = grant.cookies;
                 }
@@ -383,24 +383,32 @@ impl Forwarder {
         progress: &Progress,
     ) -> Result<(Response<Incoming>, Option<Lease>), Failure> {
         let settings = &forward.settings;
-        let silence_max = Duration::from_secs(settings.read_seconds.max(settings.send_seconds));
+        let timeouts = Timeouts {
+            send: Duration::from_secs(settings.send_seconds),
+            read: Duration::from_secs(settings.read_seconds),
+        };
         let connect_max = Duration::from_secs(settings.connect_seconds);
         let endpoints = self.endpoints(forward).await;
         if endpoints.is_empty() {
             return Err(NO_ENDPOINT);
         }
+        let mut failure = UNREACHABLE;
         for at in endpoints {
+            failure = UNREACHABLE;
             let name = forward.route.external.as_ref().map(|host| host.name.clone());
             let endpoint = Endpoint { at, protocol: forward.route.protocol, name };
             loop {
                 let mut lease = match self.pool.lease(&endpoint, connect_max).await {
                     Ok(lease) => lease,
                     Err(error) => {
-                        tracing::debug!(event = "endpoint not reached", %at, error);
+                        tracing::debug!(event = "endpoint not reached", %at, %error);
+                        if error.kind() == std::io::ErrorKind::TimedOut {
+                            failure = TOO_SLOW;
+                        }
                         break;
                     }
                 };
-                let sent = lease.send(request, progress, silence_max).await;
+                let sent = lease.send(request, progress, timeouts).await;
                 let mut failed = match sent.ok_or(TOO_SLOW)? {
                     Ok(response) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
                         lease.switch();
@@ -426,7 +434,7 @@ impl Forwarder {
                 }
             }
         }
-        Err(UNREACHABLE)
+        Err(failure)
     }
 }
 

@@ -25,6 +25,7 @@
 mod body;
 mod certificates;
 mod client_certificate;
+mod client_chain;
 mod counts;
 mod external_auth;
 mod forward;

@@ -200,11 +200,13 @@ async fn greet(
     let destination = stream.local_addr().ok()?.ip().to_canonical();
     let failed = |error: &io::Error| tracing::debug!(event = "client not greeted", ?peer, %error);
     let mut relayed = None;
-    if options.proxy_protocol && options.trusts(peer.address) {
+    if options.expects_proxy_header(peer.address) {
         relayed = proxy_protocol::read(&mut stream).await.inspect_err(failed).ok()?;
     }
     let Origin { address, port } = relayed.unwrap_or(peer);
-    let (client, is_relayed) = (Client::new(address, port, tls.is_some()), relayed.is_some());
+    let is_relayed = relayed.is_some();
+    // A load balancer that terminates TLS reports the port 443 before plain HTTP.
+    let client = Client::new(address, port, tls.is_some() || is_relayed && port == 443);
     let caller = |certificate| Caller { client, destination, number, is_relayed, certificate };
     let Some(tls) = tls else {
         let mut first = [0; PREFACE.len()];

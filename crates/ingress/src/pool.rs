@@ -30,7 +30,7 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::{
-    body::{FromClient, Progress},
+    body::{FromClient, Progress, Timeouts},
     workers::{Shard, Shards},
 };
 use crate::{pod_connector, stream::Duplex, task::InlineTask};
@@ -112,15 +112,15 @@ pub(super) struct Lease {
 type SendResult = Result<Response<Incoming>, TrySendError<Request<FromClient>>>;
 
 impl Lease {
-    /// Sends a request; `None` if the request makes no progress for the time `silence_max`.
+    /// Sends a request; `None` if the request makes no progress for too long.
     pub(super) async fn send(
         &mut self,
         request: Request<FromClient>,
         progress: &Progress,
-        silence_max: Duration,
+        timeouts: Timeouts,
     ) -> Option<SendResult> {
         let Connection { sender, alarm } = self.connection.as_mut()?;
-        let stalled = progress.stalled(silence_max, alarm.as_mut());
+        let stalled = progress.stalled(timeouts, alarm.as_mut());
         match sender {
             Sender::Http1 { requests, work } => {
                 let mut response = pin!(requests.try_send_request(request));
@@ -242,7 +242,7 @@ impl Pool {
         &self,
         endpoint: &Endpoint,
         connect_max: Duration,
-    ) -> Result<Lease, String> {
+    ) -> io::Result<Lease> {
         let lease = |connection, is_used| {
             let connection = Some(connection);
             Lease {
@@ -257,7 +257,10 @@ impl Pool {
         }
         // Boxed, or each request would carry the kilobytes that a handshake needs.
         let connected = Box::pin(timeout(connect_max, self.connect(endpoint))).await;
-        let connected = connected.unwrap_or_else(|_| Err("connection timed out".to_owned()));
+        let connected = connected.map_or_else(
+            |_| Err(io::ErrorKind::TimedOut.into()),
+            |connected| connected.map_err(io::Error::other),
+        );
         match &connected {
             Ok(Sender::Http2(requests)) => {
                 self.connections().http2.insert(endpoint.clone(), requests.clone());

@@ -2,6 +2,7 @@
 
 mod access;
 mod backend;
+mod client_certificates;
 mod gateway;
 mod http;
 mod nginx;

@@ -112,6 +112,7 @@ pub use networking::{
         access::{Access, AuthUrl, ClientAuth, ClientAuthMode, ExternalAuth, Login, Network},
         annotations::IGNORED_ANNOTATIONS,
         beta::modernize,
+        credentials::{BCRYPT_COST_MAX, authority_fault, htpasswd_entries, password_fault},
         hosts::{ALLOWED_EXTERNAL_IPS, HostOwners, RESERVED_HOSTS},
         ingress_class, ingress_secrets, is_own_ingress,
         paths::{ExpressionError, PathCompiler},

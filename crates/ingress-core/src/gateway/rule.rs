@@ -145,7 +145,8 @@ fn settings(timeouts: &RouteTimeouts) -> IngressSettings {
         None if is_stated => IDLE_TIMEOUT_SECONDS,
         None => 0,
     };
-    IngressSettings { read_seconds: usual.read_seconds.max(silence), ..usual }
+    let seconds = usual.read_seconds.max(silence);
+    IngressSettings { read_seconds: seconds, send_seconds: seconds, ..usual }
 }
 
 impl Rule {

@@ -107,11 +107,25 @@ fn an_auth_url_on_the_same_host_is_served_by_its_open_path() {
 }
 
 #[test]
+fn denials_have_the_cors_headers() {
+    let password = [("auth-type", "basic"), ("auth-secret", "users")];
+    for (rule, status) in [(&password[..], 401), (&[("denylist-source-range", "0.0.0.0/0")], 403)] {
+        let site = annotated(open_site(), &[rule, &[("enable-cors", "true")]].concat());
+        let decision = decide(&Routes::of(&objects([site])), "GET", "http://a.example/", &[]);
+        let Decision::Answer(answer) = decision else { panic!("{decision:?}") };
+        assert_eq!(answer.status, status);
+        assert!(answer.headers.contains(&("access-control-allow-origin", "*".to_owned())));
+    }
+}
+
+#[test]
 fn a_client_certificate_is_required_for_the_whole_host() {
     let secure = ingress("secure", "a.example", &[path("Prefix", "/secure", "secure")]);
     let secure = annotated(secure, &[("auth-tls-secret", "shop/ca")]);
     let routes = Routes::of(&objects([open_site(), secure]));
-    assert!(routes.requests_certificate("a.example") && !routes.requests_certificate("b.example"));
+    assert!(
+        routes.client_rules("a.example").len() == 1 && routes.client_rules("b.example").is_empty()
+    );
     assert_eq!(ask(&routes, "https://a.example/secure"), "400");
     assert_eq!(ask(&routes, "http://a.example/"), "400");
 }

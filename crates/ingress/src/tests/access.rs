@@ -50,7 +50,7 @@ async fn external_auth_service_allows_or_denies_requests() {
         let is_right = request.uri() == "/check"
             && header("host") == Some("login.shop.svc.cluster.local")
             && header("x-original-url") == Some("http://web.example/page?a=1")
-            && header("x-forwarded-uri").or(header("x-user")).is_none();
+            && header("x-forwarded-uri").is_none();
         let status = header("cookie").filter(|_| is_right).unwrap_or("418");
         let mut answer = text("a body that nobody reads");
         *answer.status_mut() = status.parse().unwrap();
@@ -66,9 +66,8 @@ async fn external_auth_service_allows_or_denies_requests() {
         ("auth-signin", "https://login.example/start"),
         ("auth-response-headers", "X-User, X-Groups"),
     ];
-    let of_login = service(&[login.at]).map(|value| value.to_string().replace("\"web", "\"login"));
-    let of_login = of_login.map(|text| serde_json::from_str(&text).unwrap());
-    let world = World::new(all(&[backend.at], &annotations).into_iter().chain(of_login)).await;
+    let objects = all(&[backend.at], &annotations).into_iter().chain(login_service(&login));
+    let world = World::new(objects).await;
 
     let forged = [("x-user", "root"), ("x_groups", "root"), ("x-forwarded-uri", "/public")];
     let allowed = ask(&world, &[&forged[..], &[("cookie", "200")]].concat()).await;
@@ -88,6 +87,36 @@ async fn external_auth_service_allows_or_denies_requests() {
     }
     world.desire(all(&[backend.at], &annotations));
     assert_eq!(ask(&world, &[("cookie", "200")]).await.status(), 500, "without the service");
+}
+
+/// The Service `login` with one endpoint.
+fn login_service(login: &Backend) -> [Value; 2] {
+    let renamed = service(&[login.at]).map(|value| value.to_string().replace("\"web", "\"login"));
+    renamed.map(|text| serde_json::from_str(&text).unwrap())
+}
+
+#[tokio::test]
+async fn external_auth_service_sees_the_token_that_it_replaces() {
+    let login = Backend::new(|request| {
+        let mut answer = text("");
+        if request.headers().get("authorization").is_none_or(|token| token != "Bearer access") {
+            *answer.status_mut() = StatusCode::UNAUTHORIZED;
+        }
+        answer.headers_mut().insert("authorization", "Bearer identity".parse().unwrap());
+        async move { answer }.boxed()
+    })
+    .await;
+    let backend = Backend::echoing().await;
+    let annotations = [
+        ("auth-url", "http://login.shop.svc.cluster.local/check"),
+        ("auth-response-headers", "Authorization"),
+    ];
+    let objects = all(&[backend.at], &annotations).into_iter().chain(login_service(&login));
+    let world = World::new(objects).await;
+    let (_, heard) = read(ask(&world, &[("authorization", "Bearer access")]).await).await;
+    assert_has(&heard, &["authorization: Bearer identity"]);
+    assert!(!heard.contains("Bearer access"), "{heard}");
+    assert_eq!(ask(&world, &[]).await.status(), StatusCode::UNAUTHORIZED);
 }
 
 #[tokio::test]
@@ -145,25 +174,49 @@ async fn forwarded_headers_are_accepted_only_from_trusted_proxies() {
     assert_eq!(ask(&world, &headers("203.0.113.9")).await.status(), StatusCode::FORBIDDEN);
 }
 
-#[tokio::test]
-async fn proxy_protocol_is_accepted_only_from_trusted_proxies() {
+fn relayed_by(range: &str) -> Options {
+    Options { proxy_protocol_sources: vec![Network::parse(range).unwrap()], ..Options::default() }
+}
+
+/// The response to a request of 203.0.113.9 to a port of a load balancer, with a forged address.
+async fn ask_through_balancer(options: Options, port: u16, annotations: &[(&str, &str)]) -> String {
     let backend = Backend::echoing().await;
-    let exchange = async |range: &str| {
-        let options = Options { proxy_protocol: true, ..trusting(range) };
-        let world = World::with(any_port(), options, all(&[backend.at], &[])).await;
-        let mut stream = TcpStream::connect(world.http).await.unwrap();
-        let request = "PROXY TCP4 203.0.113.9 10.0.0.1 50000 80\r\nGET / HTTP/1.1\r\n\
-                       host: web.example\r\nx-forwarded-for: 6.6.6.6\r\nconnection: close\r\n\r\n";
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        answer
-    };
-    assert_has(
-        &exchange("127.0.0.1").await,
-        &["x-forwarded-for: 203.0.113.9", "x-forwarded-port: 80"],
+    let world = World::with(any_port(), options, all(&[backend.at], annotations)).await;
+    let mut stream = TcpStream::connect(world.http).await.unwrap();
+    let request = format!(
+        "PROXY TCP4 203.0.113.9 10.0.0.1 50000 {port}\r\nGET / HTTP/1.1\r\n\
+         host: web.example\r\nx-forwarded-for: 6.6.6.6\r\nconnection: close\r\n\r\n"
     );
-    assert!(exchange("10.0.0.0/8").await.starts_with("HTTP/1.1 400"));
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer
+}
+
+#[tokio::test]
+async fn proxy_protocol_is_accepted_only_from_its_sources() {
+    for range in ["127.0.0.1", "0.0.0.0/0"] {
+        let answer = ask_through_balancer(relayed_by(range), 80, &[]).await;
+        assert_has(&answer, &["x-forwarded-for: 203.0.113.9", "x-forwarded-port: 80"]);
+    }
+    let answer = ask_through_balancer(relayed_by("10.0.0.0/8"), 80, &[]).await;
+    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+}
+
+#[tokio::test]
+async fn trusted_proxy_may_stand_before_a_load_balancer() {
+    let Options { trusted_proxies, .. } = trusting("203.0.113.0/24");
+    let options = Options { trusted_proxies, ..relayed_by("127.0.0.1") };
+    assert_has(&ask_through_balancer(options, 80, &[]).await, &["x-forwarded-for: 6.6.6.6"]);
+}
+
+#[tokio::test]
+async fn load_balancer_that_terminates_tls_causes_no_redirect_loop() {
+    let redirect = [("force-ssl-redirect", "true")];
+    let answer = ask_through_balancer(relayed_by("127.0.0.1"), 443, &redirect).await;
+    assert_has(&answer, &["x-forwarded-proto: https", "x-forwarded-port: 443"]);
+    let answer = ask_through_balancer(relayed_by("127.0.0.1"), 80, &redirect).await;
+    assert!(answer.starts_with("HTTP/1.1 308"), "{answer}");
 }
 
 /// The response for `web.example` on a connection to `host`, with or without a client certificate.

@@ -141,10 +141,37 @@ async fn ipv6_clients_are_served_only_in_an_ipv6_cluster() {
 #[tokio::test]
 async fn unresponsive_backend_times_out_with_504() {
     let backend = Backend::new(|_| pending().boxed()).await;
-    let annotations = [("proxy-read-timeout", "1"), ("proxy-send-timeout", "1")];
+    let annotations = [("proxy-read-timeout", "1"), ("proxy-send-timeout", "3600")];
     let world = World::new(all(&[backend.at], &annotations)).await;
-    let (status, words) = world.get("/").await;
+    let answer = tokio::time::timeout(Duration::from_secs(50), world.get("/")).await;
+    let (status, words) = answer.unwrap();
     assert_eq!(status, StatusCode::GATEWAY_TIMEOUT, "{words}");
+}
+
+#[tokio::test]
+async fn timeouts_of_the_backend_do_not_apply_to_a_slow_client() {
+    let backend = Backend::new(|request| {
+        Box::pin(async move { text(request.into_body().collect().await.is_ok().to_string()) })
+    })
+    .await;
+    let world = World::new(all(&[backend.at], &[("proxy-send-timeout", "1")])).await;
+    let mut stream = TcpStream::connect(world.http).await.unwrap();
+    let head = "POST / HTTP/1.1\r\nhost: web.example\r\ncontent-length: 2\r\n\r\na";
+    stream.write_all(head.as_bytes()).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    stream.write_all(b"b").await.unwrap();
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 200");
+}
+
+/// The backend accepts the connection, and never answers the TLS handshake.
+#[tokio::test]
+async fn connect_timeout_gives_504() {
+    let silent = TcpListener::bind(any_port()).await.unwrap();
+    let annotations = [("proxy-connect-timeout", "1"), ("backend-protocol", "HTTPS")];
+    let world = World::new(all(&[silent.local_addr().unwrap()], &annotations)).await;
+    assert_eq!(world.get("/").await.0, StatusCode::GATEWAY_TIMEOUT);
 }
 
 #[tokio::test]

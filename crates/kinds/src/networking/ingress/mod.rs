@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod annotations;
 pub(crate) mod beta;
+pub(crate) mod credentials;
 pub(crate) mod hosts;
 pub(crate) mod paths;
 pub(crate) mod private_key;
