@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 /// number. A file that contains only comments sets no fields.
 pub fn read_yaml<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let text = text::decode(bytes).map_err(|e| at_line(e.line as usize, &e.to_string()))?;
-    let text = if text.lines().any(is_content) { &*text } else { "{}" };
+    let text = if text.split(['\n', '\r']).any(is_content) { &*text } else { "{}" };
     serde_yaml::from_str(text).map_err(|error| mistake(text, &error))
 }
 
@@ -68,5 +68,11 @@ mod tests {
         ] {
             assert!(message.starts_with(start), "{message}");
         }
+    }
+
+    #[test]
+    fn file_with_cr_line_ends_and_a_leading_comment_is_read() {
+        let config: AgentConfig = read_yaml(b"# A worker\rnetwork:\r  encryption: true\r").unwrap();
+        assert!(config.network.encryption);
     }
 }
