@@ -386,6 +386,7 @@ fn take_object(
             return;
         }
         prepare(info, &mut value);
+        name_hook(&result.path, &mut value);
         let is_text = |field: &str| value["metadata"].get(field).is_some_and(Value::is_string);
         if is_text("generateName") && !is_text("name") {
             let message = "Forbidden: a generated name would create a new object on every commit: set metadata.name";
@@ -396,6 +397,27 @@ fn take_object(
         }
     }
     admit(object_position, kinds, info.map(|info| &**info), value, result);
+}
+
+/// Names a hook that has only `generateName`, as Argo CD allows. The name stays the same from
+/// commit to commit, and differs between the files, phases and waves of hooks with the same prefix.
+fn name_hook(file: &str, value: &mut Value) {
+    /// A Job's name is a label value, and so has at most 63 characters.
+    const PREFIX_CHARS_MAX: usize = 58;
+    let metadata = &value["metadata"];
+    let Some(prefix) = metadata["generateName"].as_str().filter(|_| metadata["name"].is_null())
+    else {
+        return;
+    };
+    let prefix: String = prefix.chars().take(PREFIX_CHARS_MAX).collect();
+    let mut named = value.clone();
+    named["metadata"]["name"] = prefix.as_str().into();
+    let Ok(order) = model::Object::from_value(&named).map(|object| kinds::order(&object)) else {
+        return;
+    };
+    let Some(hook) = order.hook else { return };
+    let hash = model::fnv1a(format!("{file} {} {}", hook.phase.as_str(), order.wave).as_bytes());
+    value["metadata"]["name"] = format!("{prefix}{:05x}", hash >> 44).into();
 }
 
 /// Rejects objects with a seal that does not come from a sealed file, and objects that were moved
@@ -475,9 +497,18 @@ fn admit(
     value: Value,
     result: &mut FileResult,
 ) {
+    // A custom resource may hold ciphertext for its operator.
+    let is_custom = info.is_some_and(|info| kinds::lookup(&info.group_kind()).is_none());
+    if let Some(field) = (!is_custom).then(|| crate::sealed::stray_ciphertext(&value)).flatten() {
+        let message = "is encrypted, but its file has no sops block, so the ciphertext would be the value: \
+                       restore the block, or write the value again and seal the file";
+        return push(object_position, &mut result.problems, || {
+            object_position.problem(&field, message.to_owned())
+        });
+    }
     let open = value["spec"]["replicas"].is_null() && info.is_some_and(KindInfo::is_scaled);
     // The defaults of a custom kind are in its definition: they are written by an author, too.
-    let is_built_in = info.is_some_and(|info| kinds::lookup(&info.group_kind()).is_some());
+    let is_built_in = info.is_some() && !is_custom;
     let written = is_built_in.then(|| manifest_hash(&value));
     match kinds.admit(value, Strictness::Strict) {
         Ok(admitted) => {

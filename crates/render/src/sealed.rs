@@ -451,6 +451,30 @@ fn nowhere() -> String {
         .to_owned()
 }
 
+/// The field of an object with an encrypted value that nothing would decrypt, because its file has
+/// no `sops` block.
+pub(super) fn stray_ciphertext(object: &Value) -> Option<String> {
+    fn find(value: &Value) -> Option<String> {
+        match value {
+            Value::String(text) => {
+                (Seal::covers(text.as_bytes()) && type_of(text).is_some()).then(String::new)
+            }
+            Value::Array(items) => {
+                items.iter().enumerate().find_map(|(i, item)| Some(format!("[{i}]{}", find(item)?)))
+            }
+            Value::Object(fields) => {
+                fields.iter().find_map(|(name, value)| Some(format!(".{name}{}", find(value)?)))
+            }
+            _ => None,
+        }
+    }
+    if object["metadata"]["annotations"][Seal::NAME].is_string() {
+        // The values of the sealed file have left this field, so a patch has added those in it.
+        return find(&object["stringData"]).map(|path| format!("stringData{path}"));
+    }
+    find(object).map(|path| path.trim_start_matches('.').to_owned())
+}
+
 /// The type in the text of an encrypted value.
 fn type_of(text: &str) -> Option<&str> {
     static FORM: OnceLock<Option<Regex>> = OnceLock::new();

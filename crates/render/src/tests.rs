@@ -744,3 +744,57 @@ fn manifest_without_replicas_leaves_them_unmanaged() {
     assert!(open(&text("ReplicaSet", "")));
     assert!(!open("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: m}\n"));
 }
+
+#[test]
+fn ciphertext_never_becomes_a_value() {
+    const CIPHERTEXT: &str = "ENC[AES256_GCM,data:eA==,iv:eA==,tag:eA==,type:str]";
+    let secret = |data: &str| {
+        format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: db}}\nstringData:\n  {data}\n")
+    };
+    let patch = secret(&format!("password: {CIPHERTEXT}"));
+    let with_patch = |patch: &str, expect| {
+        let base = secret("user: shop");
+        let overlay = "resources: [db.yaml]\npatches: [{path: password.yaml}]\n";
+        check(
+            &[("db.yaml", &base), ("kustomization.yaml", overlay), ("password.yaml", patch)],
+            expect,
+        );
+    };
+    with_patch(
+        &format!("{patch}sops: {{mac: x}}\n"),
+        expect![[r#"
+        problem kustomization.yaml:2: patches[0]: password.yaml is encrypted, and patches cannot be decrypted: put the whole Secret into one encrypted file, and list that in resources instead of the Secret of the base
+    "#]],
+    );
+    with_patch(
+        &patch,
+        expect![[r#"
+        problem db.yaml:4: stringData.password: is encrypted, but its file has no sops block, so the ciphertext would be the value: restore the block, or write the value again and seal the file (as rendered by kustomization.yaml)
+    "#]],
+    );
+    let web = format!("{WEB}        env: [{{name: A, value: '{CIPHERTEXT}'}}]\n");
+    check(
+        &[("web.yaml", &web)],
+        expect![[r#"
+        problem web.yaml:13: spec.template.spec.containers[0].env[0].value: is encrypted, but its file has no sops block, so the ciphertext would be the value: restore the block, or write the value again and seal the file
+    "#]],
+    );
+}
+
+#[test]
+fn hooks_with_a_generated_name_get_stable_and_distinct_names() {
+    let hook = |phase: &str| {
+        format!(
+            "apiVersion: batch/v1\nkind: Job\nmetadata:\n  generateName: migrate-\n  \
+             annotations: {{argocd.argoproj.io/hook: {phase}}}\n\
+             spec: {{template: {{spec: {{restartPolicy: Never, containers: [{{name: c, image: m}}]}}}}}}\n---\n"
+        )
+    };
+    check(
+        &[("hooks.yaml", &(hook("PreSync") + &hook("PostSync")))],
+        expect![[r#"
+        Job default/migrate-61ba9 (hooks.yaml:8)
+        Job default/migrate-b7d82 (hooks.yaml:1)
+    "#]],
+    );
+}

@@ -742,6 +742,13 @@ impl<'f> Build<'f> {
             _ => return Err("a patch cannot set both path and patch: remove one".to_owned()),
         };
         self.budget.work(bytes.len())?;
+        if sealed::is_sealed(&bytes) {
+            return Err(format!(
+                "{} is encrypted, and patches cannot be decrypted: put the whole Secret into one encrypted \
+                 file, and list that in resources instead of the Secret of the base",
+                position.source.path
+            ));
+        }
         let fault = |fault: Fault| match path {
             "" => format!("line {} of the patch: {}", fault.line, fault.message),
             path => format!("{path}:{}: {}", fault.line, fault.message),
