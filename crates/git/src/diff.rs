@@ -35,6 +35,8 @@ pub struct Diff {
     pub changes: Vec<(String, Change)>,
     /// Unusable paths in the changed part of the newer commit; sorted by path.
     pub problems: Vec<Problem>,
+    /// The [`Files::links`] in the changed part of the newer commit.
+    pub links: Vec<String>,
 }
 
 /// The diff of one file as `git diff` shows it and `git apply` accepts it; `None` for a side
@@ -188,5 +190,5 @@ fn merge(old: Files, new: Files) -> Diff {
     }
     let same = |change: &Change| matches!(change, Change::Modified { from, to } if from == to);
     let changes = changes.into_iter().filter(|(_, change)| !same(change)).collect();
-    Diff { changes, problems: new.problems }
+    Diff { changes, problems: new.problems, links: new.links }
 }

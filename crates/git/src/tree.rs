@@ -69,6 +69,8 @@ pub struct Files {
     /// Unusable paths among the wanted ones: symlinks, submodules, invalid names, files over the
     /// limits; sorted by path. Other paths are never a problem.
     pub problems: Vec<Problem>,
+    /// The other symlinks and submodules, where a directory could have wanted files.
+    pub links: Vec<String>,
 }
 
 /// The content of a path of a commit.
@@ -175,6 +177,19 @@ impl Reader {
             Kind::Symlink => At::Link,
             Kind::Submodule => At::Submodule,
         }))
+    }
+
+    /// The path that a symbolic link contains; `None` if the path is not a link.
+    pub fn link_target(&self, commit: &CommitId, path: &str) -> Result<Option<String>> {
+        let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let Some(tree) = self.tree_at(commit, folder)? else { return Ok(None) };
+        let tree = self.repo.find_tree(tree).map_err(|cause| self.explain_error(cause))?;
+        let link = tree.get_name(name).filter(|entry| kind(entry) == Kind::Symlink);
+        let Some(blob) = link.map(|entry| BlobId(entry.id())) else { return Ok(None) };
+        if self.bytes(blob)? > PATH_BYTES_MAX as u64 {
+            return Ok(None);
+        }
+        Ok(Some(String::from_utf8_lossy(&self.read(blob)?).into_owned()))
     }
 
     /// The size of a file in bytes, without reading the file.
@@ -313,6 +328,10 @@ impl<'a> Walk<'a> {
             kind => return Some((path, kind)),
         };
         self.unusable(&path, &path, reason);
+        let may_be_directory = !self.wants(&path) && self.wants(&format!("{path}/a.yaml"));
+        if may_be_directory && self.found.links.len() < COMMIT_PROBLEMS_MAX {
+            self.found.links.push(path);
+        }
         None
     }
 

@@ -245,6 +245,8 @@ impl UnitSync {
         let before =
             source.and_then(|source| CommitId::parse(source.status.admitted_commit.as_deref()?));
         let commit = tip.clone();
+        let directories: Vec<String> =
+            units::of(&view, &self.top.name).map(|(_, unit)| unit.spec.path.clone()).collect();
         let read = move || {
             let reader = mirror.reader()?;
             let verification = match known.2 {
@@ -255,8 +257,10 @@ impl UnitSync {
             };
             let rules = reader.read_path(&commit, render::IGNORE_FILE)?.unwrap_or_default();
             let known = if rules == known.0 { known.1 } else { BTreeMap::new() };
-            scan_tip(&reader, &spec, &commit, &rules, known)
-                .map(|found| (found, rules, verification))
+            let mut found = scan_tip(&reader, &spec, &commit, &rules, known)?;
+            let problems = replaced_by_links(&reader, &found.0, &rules, &directories)?;
+            found.0.problems.extend(problems);
+            Ok::<_, Error>((found, rules, verification))
         };
         let ((tip, folders, at), rules, verification) = tokio::task::spawn_blocking(read).await??;
         let tip = self.top.in_repository(&view, move |repository| {
@@ -406,6 +410,25 @@ fn scan_tip(
     tip.beside = listing.files.into_iter().filter(|path| is_wanted(path)).collect();
     tip.problems = listing.problems;
     Ok((tip, folders, at))
+}
+
+/// The problems of the units whose directories have become links or submodules.
+fn replaced_by_links(
+    reader: &Reader,
+    tip: &Tip,
+    rules: &[u8],
+    directories: &[String],
+) -> Result<Vec<Problem>, Error> {
+    let ignore = Ignore::parse(rules);
+    let mut problems = Vec::new();
+    for directory in directories {
+        let name = directory.rsplit('/').next().unwrap_or_default();
+        if !tip.folders.contains_key(name) && ignore.is_manifest(&format!("{directory}/a.yaml")) {
+            let link = crate::validate::links::Link::at(reader, &tip.commit, directory)?;
+            problems.extend(link.map(|link| link.problem("its unit would be deleted")));
+        }
+    }
+    Ok(problems)
 }
 
 fn folder(

@@ -51,6 +51,8 @@ pub(crate) struct RenderedCommit {
     /// The problems of the tree itself, such as links. A commit with any of them cannot be the base
     /// of a difference.
     problems: Vec<Problem>,
+    /// The paths that are, or have been, links or submodules in the place of a directory.
+    links: BTreeSet<String>,
     diffs: u32,
     /// The commit that this server accepted last, and the keys whose files have changed since then.
     admitted: Option<CommitId>,
@@ -110,6 +112,7 @@ impl RenderedCommit {
             Some(diff) => {
                 known.diffs += 1;
                 known.problems = diff.problems;
+                known.links.extend(diff.links);
                 split(diff.changes)
             }
             None => {
@@ -144,6 +147,7 @@ impl RenderedCommit {
             manifests: Manifests::default(),
             built: RenderedKustomizations::default(),
             problems: Vec::new(),
+            links: BTreeSet::new(),
             diffs: 0,
             admitted: None,
             touched: BTreeSet::new(),
@@ -154,6 +158,7 @@ impl RenderedCommit {
     /// that no longer exist.
     fn against(&mut self, files: Files) -> (Vec<File>, Vec<String>) {
         self.problems = files.problems;
+        self.links = files.links.into_iter().collect();
         let listed: BTreeSet<&str> = files.files.iter().map(|f| f.path.as_str()).collect();
         let gone = self.blobs.keys().filter(|path| !listed.contains(path.as_str()));
         let gone = gone.map(SmolStr::to_string).collect();
@@ -289,6 +294,11 @@ impl RenderedCommit {
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let matters = |problem: &&Problem| self.built.is_plain(&problem.file);
         self.problems.iter().filter(matters).chain(&self.rules_fault).cloned().collect()
+    }
+
+    /// The paths outside of kustomizations that may be links or submodules instead of directories.
+    pub(crate) fn links(&self) -> impl Iterator<Item = &str> {
+        self.links.iter().map(String::as_str).filter(|path| self.built.is_plain(path))
     }
 
     /// The directories of Helm charts, whose files are not read.

@@ -84,6 +84,7 @@ pub(crate) fn candidate(
     let manifests = rendered.manifests();
     let mut candidate =
         intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
+    super::links::check(reader, view, rendered, &mut candidate)?;
     delivery::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
     Ok(candidate)
 }

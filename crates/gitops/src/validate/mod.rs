@@ -3,4 +3,5 @@
 pub(crate) mod candidate;
 mod dry_run;
 pub(crate) mod history;
+pub(crate) mod links;
 pub(crate) mod webhooks;

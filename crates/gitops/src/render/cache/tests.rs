@@ -637,6 +637,43 @@ fn symlinks_are_rejected_only_where_they_could_hide_a_manifest() {
     assert_eq!(files_of(world.commit(&[])), [render::IGNORE_FILE, "shop/shared.yaml"]);
 }
 
+/// Must not happen: objects are deleted because their directory was replaced by a link.
+#[test]
+fn directory_that_becomes_a_link_or_a_submodule_is_rejected() {
+    let mut world = World::new();
+    let repo = world.dir.path().join("repo");
+    let ignored = (render::IGNORE_FILE, Some("shared/\n".to_owned()));
+    let blog = || Some(map("blog", "one"));
+    world.commit(&[ignored, ("a.yaml", Some(map("a", "one"))), ("blog/b.yaml", blog())]);
+    let said = |problems: &[Problem]| problems.iter().map(ToString::to_string).collect::<String>();
+
+    std::os::unix::fs::symlink("shared/blog", repo.join("new")).unwrap();
+    let added = world.commit(&[("shared/blog/b.yaml", blog())]);
+    assert_eq!(said(&added.problems), "");
+    assert!(said(&added.warnings).starts_with("new: is a symbolic link"), "{:?}", added.warnings);
+
+    fs::remove_dir_all(repo.join("blog")).unwrap();
+    std::os::unix::fs::symlink("shared/blog", repo.join("blog")).unwrap();
+    let linked = said(&world.commit(&[]).problems);
+    assert!(
+        linked.starts_with("blog: is a symbolic link, which is not followed, so ConfigMap"),
+        "{linked}"
+    );
+
+    fs::remove_file(repo.join("blog")).unwrap();
+    fs::create_dir(repo.join("blog")).unwrap();
+    git(&repo.join("blog"), &["init", "-q"]);
+    git(&repo.join("blog"), &["commit", "-q", "--allow-empty", "-m", "blog"]);
+    let nested = said(&world.commit(&[]).problems);
+    assert!(
+        nested.starts_with("blog: is a submodule, which is not followed, so ConfigMap"),
+        "{nested}"
+    );
+
+    let meant = world.commit(&[(render::IGNORE_FILE, Some("shared/\nblog\nnew\n".to_owned()))]);
+    assert_eq!((said(&meant.problems), meant.deletes.len()), (String::new(), 1));
+}
+
 /// Must not happen: a commit that is read as a difference changes other objects than the same
 /// commit read whole; or reading a difference lists all files.
 #[test]
