@@ -32,6 +32,7 @@ mod servers;
 mod serverside;
 mod settings;
 mod shared;
+mod silent_changes;
 mod sources;
 mod strangers;
 mod supervision;

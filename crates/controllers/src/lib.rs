@@ -61,6 +61,7 @@ pub const CONTROLLERS: &[Controller] = &[
     workloads::job::CONTROLLER,
     workloads::cron_job::CONTROLLER,
     delivery::hook::CONTROLLER,
+    delivery::unused_config::CONTROLLER,
     storage::ephemeral::CONTROLLER,
     cluster::scheduler::CONTROLLER,
     storage::claim::CONTROLLER,

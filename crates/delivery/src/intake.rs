@@ -21,8 +21,8 @@ use model::{
 use render::{Manifests, RenderedObject};
 use smol_str::SmolStr;
 use state::{
-    Adopt, Command, DesiredObject, ENTRY_BYTES_MAX, Entry, Expect, MAIN_SOURCE, Op, Origin,
-    OutboxItem, Outcome, Part, Refusal, State, View,
+    Adopt, Command, DesiredObject, Draft, ENTRY_BYTES_MAX, Entry, Expect, LOG_VERSION, MAIN_SOURCE,
+    Op, Origin, OutboxItem, Outcome, Part, Refusal, State, View,
 };
 
 use crate::{
@@ -488,6 +488,10 @@ pub fn admit(
         unpushed: candidate.unpushed.clone(),
         dropped: dropped::listed(view, candidate, now),
         retained: candidate.retained.clone(),
+        prune_when_unused: crate::unused_config::waiting(view, candidate)
+            .iter()
+            .map(Key::to_path)
+            .collect(),
         timings: CommitTimings {
             seen_at: Some(first_seen(view, candidate)),
             admitted_at: Some(now.0),
@@ -523,7 +527,8 @@ pub fn trial(view: &View, candidate: &Candidate) -> Vec<Problem> {
         Ok(commands) => commands,
         Err(error) => return problem(error.to_string()),
     };
-    let outcomes = State::trial(view).apply(Entry::new(RequestId(0), candidate.seen_at, commands));
+    let entry = Draft::new(commands).entry(view, RequestId(0), candidate.seen_at, LOG_VERSION);
+    let outcomes = State::trial(view).apply(entry);
     let refusal = outcomes.into_iter().find_map(|outcome| match outcome {
         Outcome::Refused(Refusal::Invalid { problems }) => Some(problems),
         Outcome::Refused(refusal) => Some(problem(refusal.to_string())),
@@ -555,6 +560,10 @@ fn adopt(
         desired.origin.rollouts = rollout::assign(view, &desired, candidate.purpose);
         desired
     }));
+    let waiting = crate::unused_config::waiting(view, candidate);
+    let (mut left, deletes): (Vec<Key>, Vec<Key>) =
+        candidate.deletes.iter().cloned().partition(|key| waiting.contains(key));
+    left.extend(candidate.left.iter().cloned());
     let parts = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
     let adopt = |(i, upserts): (usize, Vec<DesiredObject>)| Adopt {
         source: source.into(),
@@ -563,8 +572,8 @@ fn adopt(
         record: record.clone(),
         git_source: source_object.cloned(),
         upserts,
-        deletes: if i == 0 { candidate.deletes.clone() } else { Vec::new() },
-        left: if i == 0 { candidate.left.clone() } else { Vec::new() },
+        deletes: if i == 0 { deletes.clone() } else { Vec::new() },
+        left: if i == 0 { left.clone() } else { Vec::new() },
         part: u32::try_from(i).unwrap_or(u32::MAX),
         parts,
         merged: None,

@@ -51,6 +51,7 @@ mod template;
 pub mod trailers;
 pub mod units;
 pub mod unpushed;
+pub mod unused_config;
 
 use kinds::Commit;
 use model::{CommitName, Key};

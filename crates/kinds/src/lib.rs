@@ -97,7 +97,8 @@ pub use mainstay_io::{
     UnpushedCommit, UnpushedCommits, VerifyMode, VerifySpec,
     commit_counts::{COMMIT_SECONDS, CommitTally},
     order::{
-        Apply, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault, order, order_faults,
+        Apply, FORCE, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault, is_forced,
+        order, order_faults,
     },
     unit::{Atomic, GitSourceUnits},
 };

@@ -363,9 +363,10 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
     let mut subjects = BTreeSet::new();
     let key = &change.key;
     if key.is::<Commit>() {
-        // A retained object loses its file without changing itself.
+        // An object that leaves Git and stays loses its file without changing itself.
         let commit = change.new.as_ref().and_then(Object::view::<Commit>);
-        let retained = commit.iter().flat_map(|commit| &commit.status.retained);
+        let retained =
+            commit.iter().flat_map(|c| c.status.retained.iter().chain(&c.status.prune_when_unused));
         let retained = retained.filter_map(|path| Key::parse(path).ok()).map(Subject::Object);
         return retained.chain([Subject::Commit(key.name.to_string())]).collect();
     } else if key.is::<Node>() {

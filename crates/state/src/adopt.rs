@@ -9,7 +9,7 @@ use smol_str::SmolStr;
 use super::{
     apply::{Context, State},
     command::{Adopt, Base, DesiredObject, Expect, Refusal},
-    merge::{Writer, is_recreated, wanted},
+    merge::{Writer, is_built_in, is_recreated, wanted},
     view::{Head, is_hook},
 };
 use crate::MAIN_SOURCE;
@@ -176,7 +176,12 @@ impl State {
         let onto = live.as_ref().filter(|_| !is_anew);
         let put = match base {
             Some(_) => self.put_merged(&key, value, onto, Writer::Git, context),
-            None => self.put(&key, value, Expect::Any, Writer::Git, context),
+            None => self.put(&key, value, Expect::Any, Writer::Git, context).map_err(|refusal| {
+                let is_immutable = |live: &&Object| {
+                    is_built_in(&key) && self.view.kinds.adopt(live, &object).is_err()
+                };
+                super::immutable::with_way_out(refusal, onto.filter(is_immutable))
+            }),
         };
         match put {
             Err(Refusal::Invalid { problems: found }) => {

@@ -1,9 +1,12 @@
 //! Builds the entry for commands: the proposer merges their objects with those of its View, so that
 //! servers of all releases store the same bytes.
 
+use super::immutable;
+use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::Node;
 use kinds::Commit;
 use model::{Key, Object, RequestId, Revision, Timestamp};
+use serde_json::json;
 
 use super::{
     command::{
@@ -19,6 +22,9 @@ use super::{
 /// Maximum times that a merged entry can turn out to be outdated. The next attempt is merged at
 /// apply time, so that concurrent writers of one object cannot starve each other.
 const OUTDATED_MAX: u32 = 8;
+
+/// The annotation with the time at which a commit last changed the schedule of a CronJob.
+pub const SCHEDULE_CHANGED_AT: &str = "local.mainstay.io/schedule-changed-at";
 
 /// The commands of one entry, before their objects are merged.
 #[derive(Clone, Debug)]
@@ -42,7 +48,7 @@ impl Draft {
             MERGED_SINCE.. => MERGED_SINCE,
             _ => return Entry::new(id, at, commands.collect()),
         };
-        let merger = Merger { view, is_final: version >= FINAL_SINCE };
+        let merger = Merger { view, at, is_final: version >= FINAL_SINCE };
         Entry { version, id, at, commands: commands.map(|one| merger.command(one)).collect() }
     }
 
@@ -63,6 +69,7 @@ impl Draft {
 /// Merges the objects of commands with those of a View.
 struct Merger<'a> {
     view: &'a View,
+    at: Timestamp,
     /// Whether all servers read version 4. Otherwise, what cannot be merged here stays as it is.
     is_final: bool,
 }
@@ -133,12 +140,30 @@ impl Merger<'_> {
             return Ok(());
         }
         let live = self.view.object(key);
-        let is_anew = is_recreated(self.view, &desired.object);
+        let is_anew = is_recreated(self.view, &desired.object)
+            || live.is_some_and(|live| immutable::is_forced(self.view, live, &desired.object));
         let onto = live.filter(|_| !is_anew);
-        let value = merge_for_entry(self.view, key, wanted(desired, live), onto, Writer::Git)?;
+        let merged = match onto.and_then(|live| immutable::lost_removal(live, &desired.object)) {
+            Some(problem) => Err(Refusal::Invalid { problems: vec![problem] }),
+            None => merge_for_entry(self.view, key, wanted(desired, live), onto, Writer::Git),
+        };
+        let mut value = merged.map_err(|refusal| immutable::with_way_out(refusal, onto))?;
+        if onto.is_some_and(|live| changes_schedule(live, &desired.object)) {
+            value["metadata"]["annotations"][SCHEDULE_CHANGED_AT] = json!(self.at.to_time());
+        }
         let base = Base::of(&value, live, is_anew);
         desired.object = parsed(&value, key)?;
         desired.base = Some(Base { hash: base.hash.filter(|_| self.is_final), ..base });
         Ok(())
     }
+}
+
+/// Whether a CronJob gets another schedule or time zone.
+fn changes_schedule(live: &Object, object: &Object) -> bool {
+    let times = |object: &Object| {
+        object
+            .view::<CronJob>()
+            .map(|cron| (cron.spec.schedule.clone(), cron.spec.time_zone.clone()))
+    };
+    times(live) != times(object)
 }

@@ -19,6 +19,7 @@ mod command;
 mod draft;
 mod event;
 mod growth;
+mod immutable;
 mod index;
 mod keep;
 mod merge;
@@ -35,9 +36,10 @@ pub use command::{
     MergeResult, NewEvent, Notice, Op, OutboxItem, Outcome, Part, PodReport, ROSTERS_SINCE,
     Refusal,
 };
-pub use draft::Draft;
+pub use draft::{Draft, SCHEDULE_CHANGED_AT};
 pub use event::DELETED;
 pub use growth::{Purpose, Quota};
+pub use immutable::lost_removal;
 pub use kinds::is_part_pod;
 pub use model::MAIN_SOURCE;
 pub use reading::Unreadable;

@@ -76,6 +76,11 @@ pub trait GitOpsBackend: Send + Sync {
     /// The effect of a write on the object's file; nothing is pushed.
     fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<Draft, CommitFailure>>;
 
+    /// The manifest of an object of the main source, unless `kubectl apply` has a current record.
+    fn pushed_manifest(&self, _key: Key) -> BoxFuture<'_, Result<Option<Value>, Failure>> {
+        std::future::ready(Ok(None)).boxed()
+    }
+
     /// Handles a push webhook from a Git host; returns whether the pushed repository is a source.
     /// The signature is checked before the body is parsed.
     fn hook(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Result<bool, Failure>>;

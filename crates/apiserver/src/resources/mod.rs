@@ -39,6 +39,7 @@ mod delete;
 mod dispatch;
 mod error_paths;
 mod fields;
+mod last_applied;
 mod lines;
 mod list;
 mod managed_fields;

@@ -28,7 +28,8 @@ pub(super) async fn get(api: &Api, ask: &ParsedRequest) -> Result<Response, Fail
     let view = view_at_least(api, version).await?;
     let object = view.object(&ask.key());
     let object = object.ok_or_else(|| Failure::no_object(&ask.info, &ask.resource.name))?;
-    Ok(shape.one(StatusCode::OK, &*conversion::shown(api, ask, object).await?))
+    let object = conversion::shown(api, ask, object).await?;
+    Ok(shape.one(StatusCode::OK, &*super::last_applied::for_get(api, ask, object).await?))
 }
 
 /// The newest View, once it has reached the requested revision.

@@ -384,11 +384,13 @@ pub(super) async fn patched(
             }
         };
         fits_path(ask, &mut value)?;
+        super::last_applied::check_removals(api, ask, live, &value)?;
         Ok(value)
     };
     let (written, warnings) = replaced(api, ask, options, part, &mut replace).await?;
     field_warnings.extend(warnings);
     let object = conversion::shown(api, ask, &written.object).await?;
+    let object = super::last_applied::for_patch(api, ask, object).await?;
     Ok(warning::warn(shape.one(StatusCode::OK, &object), &field_warnings))
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod bootstrap;
 pub(crate) mod commit;
+mod last_applied;
 mod promotion;
 pub(crate) mod repository;
 pub(crate) mod rollback;

@@ -142,7 +142,7 @@ impl SourceRepository {
         }))
     }
 
-    fn render(&mut self, commit: &CommitId) -> Result<RenderedCommit, Error> {
+    pub(super) fn render(&mut self, commit: &CommitId) -> Result<RenderedCommit, Error> {
         let open = || self.mirror.reader();
         let before = self.rendered.clone();
         let rendered = RenderedCommit::read_from(

@@ -158,6 +158,10 @@ pub struct CommitStatus {
     /// `Kind.group/namespace/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retained: Vec<String>,
+    /// The generated ConfigMaps and Secrets that have left Git, and are deleted once nothing uses
+    /// them, as `Kind/namespace/name`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub prune_when_unused: Vec<String>,
     /// The rollout failure that caused the commit to be rolled back. The commit is not applied
     /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -24,6 +24,8 @@ const HELM_WEIGHT: &str = "helm.sh/hook-weight";
 const HELM_DELETE: &str = "helm.sh/hook-delete-policy";
 const SYNC_OPTIONS: &str = "argocd.argoproj.io/sync-options";
 const PRUNE: &str = "kustomize.toolkit.fluxcd.io/prune";
+/// The annotation or label with which an object is recreated when an immutable field changes.
+pub const FORCE: &str = "kustomize.toolkit.fluxcd.io/force";
 const SSA: &str = "kustomize.toolkit.fluxcd.io/ssa";
 const RECONCILE: &str = "kustomize.toolkit.fluxcd.io/reconcile";
 
@@ -31,11 +33,9 @@ const RECONCILE: &str = "kustomize.toolkit.fluxcd.io/reconcile";
 const AFTER_MAX: usize = 100;
 
 /// Sync options that request the default behavior or have no effect in mainstay.
-const WITHOUT_EFFECT: [&str; 9] = [
+const WITHOUT_EFFECT: [&str; 7] = [
     "Validate",
     "SkipDryRunOnMissingResource",
-    "Replace",
-    "Force",
     "ServerSideApply",
     "ApplyOutOfSyncOnly",
     "CreateNamespace",
@@ -142,8 +142,31 @@ pub fn order_faults(object: &Object) -> Vec<OrderFault> {
     read(object).1
 }
 
+/// Whether an object asks to be recreated when a commit changes one of its immutable fields.
+pub fn is_forced(object: &Object) -> bool {
+    let options = object.annotation(SYNC_OPTIONS).unwrap_or_default();
+    let has_option = |wanted: &str| options.split(',').any(|option| option.trim() == wanted);
+    let mut of_flux = object.annotation(FORCE).into_iter().chain(label(object, FORCE));
+    of_flux.any(|value| value.eq_ignore_ascii_case("enabled"))
+        || has_option("Force=true") && has_option("Replace=true")
+}
+
+/// The value of one of Flux's labels. A search for its name is far cheaper than decoding the
+/// object.
+fn label<'a>(object: &'a Object, name: &str) -> Option<&'a str> {
+    std::str::from_utf8(object.bytes()).ok().filter(|text| text.contains(name))?;
+    object.meta().labels.as_ref()?.get(name).map(String::as_str)
+}
+
 fn read(object: &Object) -> (Order, Vec<OrderFault>) {
     let (mut order, mut faults) = (Order::default(), Vec::new());
+    let has_label = |name: &str, wanted: &str| {
+        label(object, name).is_some_and(|v| v.eq_ignore_ascii_case(wanted))
+    };
+    order.keep = has_label(PRUNE, "disabled");
+    if has_label(RECONCILE, "disabled") {
+        order.apply = Apply::Never;
+    }
     if !object.is_annotated() {
         return (order, faults);
     }
@@ -241,7 +264,9 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
     for option in options.filter(|option| !option.is_empty()) {
         match option.split_once('=') {
             Some(("Prune" | "Delete", "false" | "confirm")) => order.keep = true,
-            Some(("Prune" | "Delete" | "PruneLast", "true" | "false")) => {}
+            Some(
+                ("Prune" | "Delete" | "PruneLast", "true" | "false") | ("Replace" | "Force", _),
+            ) => {}
             Some((known, _)) if WITHOUT_EFFECT.contains(&known) => {}
             _ => fault(SYNC_OPTIONS, format!("unknown option {option:?}; remove it")),
         }

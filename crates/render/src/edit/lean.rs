@@ -22,6 +22,11 @@ const INGRESS_TRIES_MAX: usize = 12;
 /// Fields that are always written, even if an object has the same meaning without them.
 const KEPT: [&str; 4] = ["apiVersion", "kind", "name", "namespace"];
 
+/// An object as a person would write it: without the fields that have their default.
+pub fn as_written(kinds: &Kinds, object: &Object) -> Value {
+    of(kinds, None, &object.value())
+}
+
 /// The new value without the fields that `old` does not have and that make no difference.
 pub(super) fn of(kinds: &Kinds, old: Option<&Value>, new: &Value) -> Value {
     if new["kind"] == CustomResourceDefinition::KIND

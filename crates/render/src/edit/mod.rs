@@ -34,6 +34,7 @@ use serde_json::Value;
 pub(super) use self::document::{text_of_field, without_field};
 pub use self::{
     delta::Delta,
+    lean::as_written,
     lists::new_file,
     proof::{Rewritten, with_file},
     repository::Repository,

@@ -92,6 +92,17 @@ impl GitOpsBackend for Backend {
         self.draft_commit(request).boxed()
     }
 
+    fn pushed_manifest(
+        &self,
+        key: model::Key,
+    ) -> BoxFuture<'_, Result<Option<serde_json::Value>, Failure>> {
+        async move {
+            let found = self.main_source.pushed_manifest(key, &self.store.view()).await;
+            found.map_err(|e| Failure::unavailable(e.to_string()))
+        }
+        .boxed()
+    }
+
     fn hook(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Result<bool, Failure>> {
         std::future::ready(self.handle_hook(&headers, &body)).boxed()
     }

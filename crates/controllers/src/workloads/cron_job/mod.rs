@@ -172,11 +172,16 @@ impl Sync<'_> {
         again.into_iter().chain(next).min()
     }
 
-    /// The time after which starts count: the last start, or the creation of the CronJob.
+    /// The time after which starts count: the last start or else the creation of the CronJob, but
+    /// not before the commit that set its schedule.
     fn since(&self) -> Timestamp {
         let last = self.status.last_schedule_time.as_ref();
         let made = self.object.meta().creation_timestamp.as_ref();
-        last.or(made).map(Timestamp::from).unwrap_or_default()
+        let changed =
+            self.object.annotation(state::SCHEDULE_CHANGED_AT).and_then(|at| at.parse().ok());
+        let changed = changed
+            .map(|at| Timestamp::from(&k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(at)));
+        last.or(made).map(Timestamp::from).max(changed).unwrap_or_default()
     }
 
     /// Records an event about a start that was missed because its deadline has passed.
