@@ -15,6 +15,7 @@ mod freezes;
 mod identity;
 mod kustomizations;
 mod notices;
+mod operators;
 mod options;
 mod owners;
 mod proxy;

@@ -36,8 +36,8 @@ impl<'a> Ledger<'a> {
         Self { view, pages: BTreeMap::new() }
     }
 
-    /// Charges a new object to every quota of its namespace. If any quota is exceeded, the object
-    /// is rejected and no quota is charged.
+    /// Charges a new object, or the growth of a changed one, to every quota of its namespace. If
+    /// any quota is exceeded, the object is rejected and no quota is charged.
     pub(super) fn charge(
         &mut self,
         attempt: &Attempt<'_>,
@@ -51,11 +51,17 @@ impl<'a> Ledger<'a> {
         for (stored, quota) in self.view.list::<ResourceQuota>(Some(&object.key().namespace)) {
             let scoped = |spec: &&ResourceQuotaSpec| usage::in_scope(spec, object, value);
             let Some(spec) = quota.spec.as_ref().filter(scoped) else { continue };
-            let page = self.pages.entry(stored.key().clone());
-            let page = page.or_insert_with(|| Page::of(self.view, stored, spec));
-            let adds: Amounts = usage::counted(self.view.kinds(), object, value, &page.hard);
-            specified(attempt, stored, object, value, &page.hard)?;
+            let (kinds, hard) = (self.view.kinds(), usage::hard(spec));
+            let adds: Amounts = match attempt.live {
+                Some(live) => usage::growth(kinds, spec, &hard, live, object),
+                None => {
+                    specified(attempt, stored, object, value, &hard)?;
+                    usage::counted(kinds, object, value, &hard)
+                }
+            };
             if !adds.is_empty() {
+                let page = self.pages.entry(stored.key().clone());
+                let page = page.or_insert_with(|| Page::of(self.view, stored, spec));
                 check_quota(attempt, page, object, &adds)?;
                 added.push((stored.key().clone(), adds));
             }
@@ -80,7 +86,10 @@ impl<'a> Ledger<'a> {
 
 /// Whether quotas apply to a write.
 pub(super) fn concerns(attempt: &Attempt<'_>) -> bool {
-    attempt.info.namespaced && attempt.live.is_none() && !attempt.is("", "events")
+    let may_grow = || {
+        ["pods", "persistentvolumeclaims", "services"].iter().any(|plural| attempt.is("", plural))
+    };
+    attempt.info.namespaced && (attempt.live.is_none() || may_grow()) && !attempt.is("", "events")
 }
 
 impl<'a> Page<'a> {

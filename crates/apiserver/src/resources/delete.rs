@@ -373,7 +373,12 @@ fn preconditions(info: &KindInfo, live: &Object, options: &DeleteOptions) -> Res
 
 /// The finalizer that delays the deletion until the owned objects are handled.
 fn finalizer(info: &KindInfo, options: &DeleteOptions) -> Option<&'static str> {
-    let usual = if is_job(info) { Propagation::Orphan } else { Propagation::Background };
+    let is_replication_controller = info.group.is_empty() && info.kind == "ReplicationController";
+    let usual = if is_job(info) || is_replication_controller {
+        Propagation::Orphan
+    } else {
+        Propagation::Background
+    };
     match options.propagation.unwrap_or(usual) {
         Propagation::Background => None,
         Propagation::Foreground => Some("foregroundDeletion"),

@@ -569,6 +569,7 @@ async fn replace_once(
         let object = commit::change(api, ask, live, &next).await?;
         return Ok((WriteResult { object, gone: false }, warnings));
     }
+    let ops = admission.charges.into_iter().chain(ops).collect();
     let mut written = propose::write(api, &ask.info, key, ops, options.dry_run).await?;
     if written.gone && part == Part::Main {
         // The last finalizer was removed: the response is the object without it.

@@ -24,7 +24,7 @@ pub(super) fn validate(info: &KindInfo, meta: &ObjectMeta, check: &mut Check) {
         check.not_negative("metadata.generation", meta.generation);
     }
     validate_owners(meta, check);
-    validate_finalizers(meta.finalizers.as_deref().unwrap_or_default(), check);
+    validate_finalizers(info, meta.finalizers.as_deref().unwrap_or_default(), check);
 }
 
 fn validate_names(info: &KindInfo, meta: &ObjectMeta, check: &mut Check) {
@@ -84,10 +84,27 @@ fn validate_owners(meta: &ObjectMeta, check: &mut Check) {
     }
 }
 
-fn validate_finalizers(finalizers: &[String], check: &mut Check) {
+/// Whether a kind's finalizers must contain a slash. Kubernetes requires that only for the kinds of
+/// its main API server: not for custom resources, which the Gateway API's kinds are there, nor for
+/// CustomResourceDefinitions and APIServices.
+fn needs_qualified_finalizers(info: &KindInfo) -> bool {
+    const OTHERS: [&str; 4] = [
+        "apiextensions.k8s.io",
+        "apiregistration.k8s.io",
+        "gateway.networking.k8s.io",
+        "mainstay.io",
+    ];
+    crate::lookup(&info.group_kind()).is_some() && !OTHERS.contains(&info.group.as_str())
+}
+
+fn validate_finalizers(info: &KindInfo, finalizers: &[String], check: &mut Check) {
     for (i, name) in finalizers.iter().enumerate() {
         let item = format!("metadata.finalizers[{i}]");
-        validate_finalizer("metadata.finalizers", &item, name, check);
+        if needs_qualified_finalizers(info) {
+            validate_finalizer("metadata.finalizers", &item, name, check);
+        } else {
+            check.text("metadata.finalizers", name, names::qualified_name(name));
+        }
     }
     let has = |name: &str| finalizers.iter().any(|f| f == name);
     if has("orphan") && has("foregroundDeletion") {

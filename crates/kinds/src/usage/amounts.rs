@@ -49,6 +49,12 @@ impl Amount {
         Self { quantity: self.quantity.plus(other.quantity), binary }
     }
 
+    /// The part of this amount above another one, if there is any.
+    pub(super) fn above(self, other: Self) -> Option<Self> {
+        (self.quantity > other.quantity)
+            .then(|| Self { quantity: self.quantity.minus(other.quantity), ..self })
+    }
+
     #[must_use]
     fn larger(self, other: Self) -> Self {
         if other.quantity > self.quantity { other } else { self }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 pub use amounts::{Amount, Amounts, add, containers, of_pod, read};
 pub use names::COMPUTE;
-use names::{BARE, OF_SERVICES, STORAGE};
+use names::{BARE, OF_CLASS, OF_SERVICES, STORAGE};
 pub(super) use names::{computed, is_count, is_standard};
 
 use model::{GroupKind, Object};
@@ -61,6 +61,26 @@ pub fn share(kinds: &Kinds, spec: &ResourceQuotaSpec, hard: &Amounts, object: &O
     }
 }
 
+/// The amounts by which a change of an object raises the usage of a quota.
+pub fn growth(
+    kinds: &Kinds,
+    spec: &ResourceQuotaSpec,
+    hard: &Amounts,
+    before: &Object,
+    after: &Object,
+) -> Amounts {
+    // A manifest has no status, but the pod that it changes has ended all the same.
+    if is_over(&before.value()) {
+        return Amounts::new();
+    }
+    let had = share(kinds, spec, hard, before);
+    let more = |(name, amount): (String, Amount)| {
+        let excess = amount.above(had.get(&name).copied().unwrap_or_default())?;
+        Some((name, excess))
+    };
+    share(kinds, spec, hard, after).into_iter().filter_map(more).collect()
+}
+
 /// The status of a quota.
 pub fn status(hard: &Amounts, used: &Amounts) -> Value {
     let text = |amounts: &Amounts| -> BTreeMap<String, String> {
@@ -74,7 +94,7 @@ fn kind_of(kinds: &Kinds, name: &str) -> Option<GroupKind> {
     let plural = match name.strip_prefix("count/") {
         Some(counted) => counted,
         None if OF_SERVICES.contains(&name) => "services",
-        None if name == STORAGE => "persistentvolumeclaims",
+        None if name == STORAGE || name.contains(OF_CLASS) => "persistentvolumeclaims",
         None if BARE.contains(&name) => name,
         None => "pods",
     };
@@ -96,6 +116,11 @@ pub fn counted(kinds: &Kinds, object: &Object, value: &Value, hard: &Amounts) ->
         ("", "persistentvolumeclaims") => {
             let storage = &value["spec"]["resources"]["requests"]["storage"];
             adds.insert(STORAGE.to_owned(), Amount::read(storage));
+            let legacy = object.annotation("volume.beta.kubernetes.io/storage-class");
+            if let Some(class) = legacy.or(value["spec"]["storageClassName"].as_str()) {
+                adds.insert(format!("{class}{OF_CLASS}{STORAGE}"), Amount::read(storage));
+                adds.insert(format!("{class}{OF_CLASS}persistentvolumeclaims"), one);
+            }
         }
         ("", "services") => adds.extend(of_service(&value["spec"])),
         _ => {}
@@ -145,9 +170,13 @@ pub fn in_scope(spec: &ResourceQuotaSpec, object: &Object, value: &Value) -> boo
     let scopes = spec.scopes.iter().flatten().map(|scope| requirement(scope));
     let selected = spec.scope_selector.iter().flat_map(|s| s.match_expressions.iter().flatten());
     let all: Vec<_> = scopes.chain(selected.cloned()).collect();
-    all.is_empty()
-        || object.key().kind == GroupKind::new("", "Pod")
-            && all.iter().all(|scope| holds(scope, &value["spec"]))
+    let kind_of_scope = |scope: &ScopedResourceSelectorRequirement| match scope.scope_name.as_str()
+    {
+        "VolumeAttributesClass" => GroupKind::new("", "PersistentVolumeClaim"),
+        _ => GroupKind::new("", "Pod"),
+    };
+    all.iter()
+        .all(|scope| object.key().kind == kind_of_scope(scope) && holds(scope, &value["spec"]))
 }
 
 fn requirement(scope: &str) -> ScopedResourceSelectorRequirement {
@@ -174,16 +203,34 @@ fn holds(scope: &ScopedResourceSelectorRequirement, spec: &Value) -> bool {
         "NotTerminating" => !ends,
         "BestEffort" => best_effort(),
         "NotBestEffort" => !best_effort(),
-        "PriorityClass" => {
-            let class = spec["priorityClassName"].as_str().unwrap_or_default();
-            let named = scope.values.iter().flatten().any(|value| value == class);
-            match scope.operator.as_str() {
-                "In" => named,
-                "NotIn" => !named,
-                "Exists" => !class.is_empty(),
-                _ => class.is_empty(),
-            }
-        }
+        "PriorityClass" => has_class(scope, &spec["priorityClassName"]),
+        "VolumeAttributesClass" => has_class(scope, &spec["volumeAttributesClassName"]),
+        "CrossNamespacePodAffinity" => has_cross_namespace_affinity(spec),
         _ => false,
     }
+}
+
+fn has_class(scope: &ScopedResourceSelectorRequirement, class: &Value) -> bool {
+    let class = class.as_str().unwrap_or_default();
+    let named = scope.values.iter().flatten().any(|value| value == class);
+    match scope.operator.as_str() {
+        "In" => named,
+        "NotIn" => !named,
+        "Exists" => !class.is_empty(),
+        _ => class.is_empty(),
+    }
+}
+
+/// Whether a term of a pod's affinity or anti-affinity selects namespaces.
+fn has_cross_namespace_affinity(spec: &Value) -> bool {
+    let selects = |term: &Value| {
+        term["namespaces"].as_array().is_some_and(|all| !all.is_empty())
+            || !term["namespaceSelector"].is_null()
+    };
+    ["podAffinity", "podAntiAffinity"].iter().any(|kind| {
+        let terms = |list: &str| spec["affinity"][kind][list].as_array().into_iter().flatten();
+        terms("requiredDuringSchedulingIgnoredDuringExecution").any(selects)
+            || terms("preferredDuringSchedulingIgnoredDuringExecution")
+                .any(|one| selects(&one["podAffinityTerm"]))
+    })
 }

@@ -17,6 +17,9 @@ pub(super) const OF_SERVICES: [&str; 2] = ["services.loadbalancers", "services.n
 /// The counted resource of a PVC.
 pub(super) const STORAGE: &str = "requests.storage";
 
+/// The text between the name of a StorageClass and a resource that is counted for that class.
+pub(super) const OF_CLASS: &str = ".storageclass.storage.k8s.io/";
+
 /// The counted resources of a pod: alone, with `requests.…` and with `limits.…`.
 pub const COMPUTE: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 

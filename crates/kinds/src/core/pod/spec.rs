@@ -259,7 +259,7 @@ fn validate_dns(at: &str, spec: &PodSpec, check: &mut Check) {
         let text = format!("must not have more than {SEARCHES_MAX} search paths");
         check.invalid(format!("{at}.searches"), searches, text);
     }
-    for (i, search) in searches.iter().enumerate() {
+    for (i, search) in searches.iter().enumerate().filter(|(_, search)| *search != ".") {
         let plain = search.trim_end_matches('.');
         check.text(&format!("{at}.searches[{i}]"), search, names::dns_search(plain));
     }
