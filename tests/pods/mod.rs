@@ -603,3 +603,85 @@ fn running_container_is_resized_in_place() {
         agent.die().await;
     });
 }
+
+/// The processes whose command line contains a word.
+fn processes_with(word: &str) -> usize {
+    let all = std::fs::read_dir("/proc").unwrap().flatten();
+    let lines = all.filter_map(|entry| std::fs::read(entry.path().join("cmdline")).ok());
+    lines.filter(|line| String::from_utf8_lossy(line).contains(word)).count()
+}
+
+#[test]
+fn nested_mounts_host_paths_and_hanging_probes_work_as_with_the_kubelet() {
+    node::inside(&testutil::test_name(), async {
+        let dir = tempfile::tempdir().unwrap();
+        node::load_image().await;
+        let mut agent = Agent::start(dir.path()).await;
+        let docker_root =
+            node::engine().negotiate_version().await.unwrap().info().await.unwrap().docker_root_dir;
+        let (missing, mark) =
+            (dir.path().join("missing"), format!("hanging-{}", std::process::id()));
+        let proxy = pod(
+            "proxy",
+            json!({
+                "terminationGracePeriodSeconds": 1,
+                "volumes": [
+                    {"name": "outer", "configMap": {"name": "cfg"}},
+                    {"name": "inner", "configMap": {"name": "cfg"}},
+                    {"name": "docker", "hostPath": {"path": docker_root}},
+                    {"name": "missing", "hostPath": {"path": missing}},
+                ],
+                "containers": [{
+                    "name": "web", "image": node::IMAGE, "imagePullPolicy": "IfNotPresent",
+                    "args": ["serve", "8080"],
+                    "readinessProbe": {"exec": {"command": ["/testpod", "say", mark]}, "periodSeconds": 1},
+                    "volumeMounts": [
+                        {"name": "outer", "mountPath": "/etc/proxy"},
+                        {"name": "inner", "mountPath": "/etc/proxy/conf.d"},
+                        {"name": "docker", "mountPath": "/docker", "readOnly": true},
+                        {"name": "missing", "mountPath": "/missing"},
+                    ],
+                }],
+            }),
+        );
+        let host = pod(
+            "host",
+            json!({
+                "hostNetwork": true, "restartPolicy": "Never",
+                "hostAliases": [{"ip": "192.0.2.9", "hostnames": ["legacy"]}],
+                "containers": [{"name": "cat", "image": node::IMAGE, "imagePullPolicy": "IfNotPresent",
+                    "args": ["cat", "/etc/hosts"]}],
+            }),
+        );
+        agent.desired(&[proxy.clone(), host.clone(), config("one")]).await;
+        let seen = agent.until("it runs", "proxy", |p| is_running(p, "web")).await;
+        let ip = seen.status.pod_ip.clone().unwrap();
+        node::until_answers(&ip, 8080).await;
+        assert!(missing.is_dir());
+
+        agent
+            .until("it has ended", "host", |p| p.status.phase.as_deref() == Some("Succeeded"))
+            .await;
+        let hosts = agent.log("host", "cat", LogOptions::default()).await;
+        assert!(hosts.contains("localhost") && hosts.ends_with("192.0.2.9\tlegacy\n"), "{hosts}");
+
+        agent.desired(&[proxy, host, config("two")]).await;
+        for path in ["/file/etc/proxy/greeting", "/file/etc/proxy/conf.d/greeting"] {
+            node::until_file(&ip, 8080, path, "two").await;
+        }
+        while agent.events.iter().filter(|event| event.contains("command timed out")).count() < 4 {
+            if let Observation::Event(event) = agent.seen.recv().await.unwrap() {
+                agent.events.push(format!("{}: {}", event.reason, event.message));
+            }
+        }
+        assert!(processes_with(&mark) <= 2, "the commands that timed out still run");
+        assert!(
+            !agent.events.iter().any(|event| event.contains("FailedMount")),
+            "{:#?}",
+            agent.events
+        );
+        agent.desired(&[]).await;
+        node::until_empty(dir.path()).await;
+        agent.die().await;
+    });
+}

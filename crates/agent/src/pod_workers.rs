@@ -367,16 +367,25 @@ async fn perform<E: ContainerEngine>(runtime: PodRuntime<E>, effect: Effect) -> 
         }
         Effect::Stop { uid, id, hook, grace, signal, pod_ip } => {
             let hook_error = match &hook {
-                Some(hook) => {
-                    failure(probes::run(runtime.engine(), hook, &id, pod_ip, grace).await)
-                }
+                Some(hook) => failure(
+                    probes::run(runtime.engine(), probes::Purpose::Hook, hook, &id, pod_ip, grace)
+                        .await,
+                ),
                 None => None,
             };
             let result = runtime.engine().terminate(&id, signal.as_deref()).await;
             plain(Event::Stopped { uid, id, hook: hook_error, result })
         }
         Effect::Probe { uid, id, kind, action, timeout, pod_ip } => {
-            let outcome = probes::run(runtime.engine(), &action, &id, pod_ip, timeout).await;
+            let outcome = probes::run(
+                runtime.engine(),
+                probes::Purpose::Probe,
+                &action,
+                &id,
+                pod_ip,
+                timeout,
+            )
+            .await;
             runtime.probes().count(&id, kind, &outcome);
             plain(Event::Probed { uid, id, kind, outcome })
         }
@@ -415,7 +424,7 @@ async fn post_started<E: ContainerEngine>(
     hook: &agent_core::pod::probe::Action,
     ip: Option<std::net::IpAddr>,
 ) -> Result<Option<String>, Error> {
-    match probes::run(runtime.engine(), hook, id, ip, POST_START).await {
+    match probes::run(runtime.engine(), probes::Purpose::Hook, hook, id, ip, POST_START).await {
         Outcome::Success | Outcome::Unknown => Ok(None),
         Outcome::Failure(why) => {
             runtime.engine().kill(id).await?;

@@ -342,7 +342,10 @@ pub fn expand_known(
 
 /// The text with its references replaced, and the first unknown variable. Stops as soon as the
 /// result is longer than [`STRING_BYTES_MAX`]; callers reject such a result.
-fn replace<'a>(text: &'a str, env: &BTreeMap<String, String>) -> (String, Option<&'a str>) {
+pub(super) fn replace<'a>(
+    text: &'a str,
+    env: &BTreeMap<String, String>,
+) -> (String, Option<&'a str>) {
     let mut unknown = None;
     let mut out = String::with_capacity(text.len());
     // No reference begins after the last `)`, so the end of one is never searched for in vain.

@@ -140,6 +140,12 @@ pub fn hosts(
     for ip in ips.iter() {
         let _ = writeln!(text, "{ip}\t{}{hostname}", whole.as_deref().unwrap_or_default());
     }
+    text + &aliases(spec)
+}
+
+/// The lines of `/etc/hosts` for a pod's `hostAliases`.
+pub fn aliases(spec: &PodSpec) -> String {
+    let mut text = String::new();
     for alias in spec.host_aliases.iter().flatten() {
         let names = alias.hostnames.clone().unwrap_or_default().join("\t");
         if !names.contains(['\n', '\r']) && !alias.ip.contains(['\n', '\r']) {
@@ -147,6 +153,14 @@ pub fn hosts(
         }
     }
     text
+}
+
+/// The text of `/etc/hosts` for a pod in the host's network that has [`aliases`].
+pub fn host_network_hosts(of_node: &str, aliases: &str) -> String {
+    let of_node = of_node.trim_end();
+    format!(
+        "# Kubernetes-managed hosts file (host network).\n{of_node}\n\n# Entries added by HostAliases.\n{aliases}"
+    )
 }
 
 #[cfg(test)]

@@ -173,7 +173,13 @@ impl ProbeSpec {
 
 fn action(probe: &Probe, container: &Container) -> Action {
     if let Some(exec) = &probe.exec {
-        return Action::Exec(exec.command.clone().unwrap_or_default());
+        // As in the kubelet, `$(NAME)` stands for the literal `value` of a variable.
+        let variables = container.env.iter().flatten();
+        let variables = variables
+            .map(|one| (one.name.clone(), one.value.clone().unwrap_or_default()))
+            .collect();
+        let expand = |word: &String| super::env::replace(word, &variables).0;
+        return Action::Exec(exec.command.iter().flatten().map(expand).collect());
     }
     if let Some(get) = &probe.http_get {
         return http(get, container);
@@ -286,5 +292,16 @@ mod tests {
         }
         let (y, n) = (Some(true), Some(false));
         assert_eq!(results, [None, y, y, y, y, y, y, n, n, y]);
+    }
+
+    #[test]
+    fn exec_probe_expands_the_literal_variables() {
+        let container = serde_json::from_value(json!({
+            "name": "db", "env": [{"name": "USER", "value": "shop"}],
+            "readinessProbe": {"exec": {"command": ["check", "-U", "$(USER)", "$(hostname)", "$$(USER)"]}},
+        }));
+        let spec = ProbeSpec::of(&container.unwrap(), Kind::Readiness).unwrap();
+        let words = ["check", "-U", "shop", "$(hostname)", "$(USER)"];
+        assert_eq!(spec.action, Action::Exec(words.map(str::to_owned).into()));
     }
 }

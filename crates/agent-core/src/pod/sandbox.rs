@@ -36,7 +36,8 @@ pub struct SandboxSpec {
     pub sysctls: BTreeMap<String, String>,
     /// The text of `/etc/resolv.conf`.
     pub resolv_conf: String,
-    /// The text of `/etc/hosts`; `None` until the address is known, and on the host's network.
+    /// The text of `/etc/hosts`, once the pod has an address. In the host's network: the lines to
+    /// add to the node's file, if there are any.
     pub hosts: Option<String>,
     /// The limits of all containers of the pod together; `None` when the pod has none.
     pub limits: Option<Limits>,
@@ -94,6 +95,8 @@ impl SandboxSpec {
         let has_own = !host_network && scope.pod_ips.first.is_some();
         let hosts =
             has_own.then(|| files::hosts(spec, namespace, short, scope.pod_ips, &dns.domain));
+        let hosts = hosts
+            .or_else(|| Some(files::aliases(spec)).filter(|text| host_network && !text.is_empty()));
         let hostname = hostname(spec, short, namespace, &dns.domain);
         let runtime = runtime(spec, scope.objects);
         let sysctls = spec.security_context.iter().flat_map(|s| s.sysctls.iter().flatten());

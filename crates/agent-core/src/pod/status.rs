@@ -21,6 +21,8 @@ use super::{
     step::{CREATING, Next, container_next, resize_subject, resizing},
 };
 
+const DISRUPTED: &str = "DisruptionTarget";
+
 /// The status of one pod. The phase never moves back, and a condition keeps the time of its last
 /// change (kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle).
 pub fn status(want: &Assignment, seen: &PodState, now: Timestamp) -> PodStatus {
@@ -96,7 +98,6 @@ fn disruption(
     seen: &PodState,
     now: Timestamp,
 ) -> Option<PodCondition> {
-    const DISRUPTED: &str = "DisruptionTarget";
     let eviction = want.eviction.as_ref()?;
     let (reason, message) = ("TerminationByKubelet", eviction.message.clone());
     let is_known = others.iter().any(|condition| condition.type_ == DISRUPTED);
@@ -467,7 +468,7 @@ fn conditions(
     let list = [
         ("PodReadyToStartContainers", sandbox),
         ("Initialized", initialized),
-        ("Ready", ready(want, seen, &containers)),
+        ("Ready", ready(want, &containers)),
         ("ContainersReady", containers),
         ("PodScheduled", yes()),
     ];
@@ -475,7 +476,7 @@ fn conditions(
         list.into_iter().map(|(type_, state)| condition(type_, state, seen, now)).collect();
     let resize = resize(want, seen);
     conditions.extend(resize.map(|(type_, state)| condition(type_, state, seen, now)));
-    conditions.extend(foreign(seen, &conditions));
+    conditions.extend(foreign(want, seen, &conditions));
     conditions
 }
 
@@ -526,14 +527,13 @@ fn names<'a>(names: impl Iterator<Item = &'a str>) -> String {
 }
 
 /// The condition `Ready`: all containers are ready, and all readiness gates are true.
-fn ready(want: &Assignment, seen: &PodState, containers: &ConditionState) -> ConditionState {
+fn ready(want: &Assignment, containers: &ConditionState) -> ConditionState {
     let gates = want.pod().and_then(|p| p.spec.as_ref()).into_iter();
     let gates = gates.flat_map(|s| s.readiness_gates.iter().flatten());
     let is_true = |type_: &str| {
         let status = want.pod().and_then(|p| p.status.as_ref());
         status
             .into_iter()
-            .chain(seen.previous.as_ref())
             .flat_map(|s| s.conditions.iter().flatten())
             .any(|c| c.type_ == type_ && c.status == "True")
     };
@@ -566,8 +566,13 @@ fn condition(type_: &str, state: ConditionState, seen: &PodState, now: Timestamp
 }
 
 /// The conditions that other programs have set, like readiness gates and `DisruptionTarget`.
-fn foreign(seen: &PodState, own: &[PodCondition]) -> Vec<PodCondition> {
-    let before = seen.previous.iter().flat_map(|p| p.conditions.iter().flatten());
-    let others = before.filter(|c| !RESIZE.contains(&c.type_.as_str()));
+fn foreign(want: &Assignment, seen: &PodState, own: &[PodCondition]) -> Vec<PodCondition> {
+    let stored = want.pod().and_then(|pod| pod.status.as_ref());
+    let stored = stored.into_iter().flat_map(|status| status.conditions.iter().flatten());
+    // The agent sets this one too, and the server may not have it yet.
+    let before = seen.previous.iter().flat_map(|status| status.conditions.iter().flatten());
+    let disrupted =
+        before.filter(|c| c.type_ == DISRUPTED && stored.clone().all(|s| s.type_ != DISRUPTED));
+    let others = stored.clone().chain(disrupted).filter(|c| !RESIZE.contains(&c.type_.as_str()));
     others.filter(|c| own.iter().all(|o| o.type_ != c.type_)).cloned().collect()
 }

@@ -411,6 +411,29 @@ fn new_pod_waits_for_the_rules_of_the_policies_however_long_they_take() {
     assert_eq!(node.rest().phase("web"), "Running");
 }
 
+#[test]
+fn pod_follows_the_condition_of_its_readiness_gate() {
+    let mut web = pod("web", "u1");
+    web["spec"]["readinessGates"] = json!([{ "conditionType": "example.com/registered" }]);
+    let mut node = Node::new();
+    let mut reported = |gate: Option<&str>| {
+        let gate = gate.map(|status| json!({ "type": "example.com/registered", "status": status }));
+        web["status"] = json!({ "conditions": Vec::from_iter(gate) });
+        node.desire(slice::from_ref(&web)).wait(60);
+        let conditions = node.reports["web"].status.conditions.clone().unwrap();
+        let status =
+            |type_: &str| conditions.iter().find(|c| c.type_ == type_).map(|c| c.status.clone());
+        format!(
+            "{} {}",
+            status("example.com/registered").unwrap_or_default(),
+            status("Ready").unwrap()
+        )
+    };
+    assert_eq!(reported(None), " False");
+    assert_eq!(reported(Some("True")), "True True");
+    assert_eq!(reported(Some("False")), "False False");
+}
+
 /// A node that lost its disk still has the directories that pods had in memory.
 #[test]
 fn pod_of_which_only_a_directory_is_left_is_reported_under_its_name() {

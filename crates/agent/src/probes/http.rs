@@ -3,18 +3,16 @@
 use std::{net::IpAddr, time::Duration};
 
 use agent_core::pod::probe::{Action, Outcome};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::{Request, body::Bytes};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
 
-use super::grpc;
-
-/// Maximum number of response bytes in a failure message (10 KiB, as in the kubelet).
-pub const RESPONSE_BYTES_MAX: usize = 10 << 10;
+use super::{Purpose, grpc, http_get, http_get::connect};
 
 /// Runs an HTTP or TCP action against a pod's address, or a sleep, within `timeout`.
-pub async fn act(action: &Action, ip: Option<IpAddr>, timeout: Duration) -> Outcome {
+pub async fn act(
+    purpose: Purpose,
+    action: &Action,
+    ip: Option<IpAddr>,
+    timeout: Duration,
+) -> Outcome {
     let result = match action {
         Action::Sleep(span) => {
             tokio::time::sleep((*span).min(timeout)).await;
@@ -29,7 +27,10 @@ pub async fn act(action: &Action, ip: Option<IpAddr>, timeout: Duration) -> Outc
             tokio::time::timeout(timeout, grpc_check(ip, *port, service)).await
         }
         Action::Http { tls, host, port, path, headers } => {
-            let get = http(*tls, host, ip, *port, path, headers);
+            let get = async {
+                let url = http_get::url(*tls, &target(host, ip)?, *port, path)?;
+                http_get::run(purpose, url, headers).await
+            };
             tokio::time::timeout(timeout, get).await
         }
     };
@@ -52,79 +53,8 @@ async fn tcp(host: &Option<String>, ip: Option<IpAddr>, port: u16) -> Result<(),
     connect(&target(host, ip)?, port).await.map(drop)
 }
 
-async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
-    let stream = TcpStream::connect((host, port)).await;
-    stream.map_err(|e| format!("dial tcp {host}:{port}: {e}"))
-}
-
 async fn grpc_check(ip: Option<IpAddr>, port: u16, service: &str) -> Result<(), String> {
     grpc::check(connect(&target(&None, ip)?, port).await?, service).await
-}
-
-async fn http(
-    tls: bool,
-    host: &Option<String>,
-    ip: Option<IpAddr>,
-    port: u16,
-    path: &str,
-    headers: &[(String, String)],
-) -> Result<(), String> {
-    let host = target(host, ip)?;
-    let mut request = Request::get(path);
-    let has_header = |name: &str| headers.iter().any(|(n, _)| n.eq_ignore_ascii_case(name));
-    if !has_header("host") {
-        request = request.header("host", format!("{host}:{port}"));
-    }
-    if !has_header("user-agent") {
-        request = request.header("user-agent", "kube-probe/mainstay");
-    }
-    for (name, value) in headers {
-        request = request.header(name, value);
-    }
-    let request = request.body(Empty::<Bytes>::new()).map_err(|e| e.to_string())?;
-    let stream = connect(&host, port).await?;
-    let url = format!("{}://{host}:{port}{path}", if tls { "https" } else { "http" });
-    let answer = if tls {
-        let name = rustls::pki_types::ServerName::try_from(host.clone());
-        let name = name.map_err(|e| format!("Get {url:?}: {e}"))?;
-        let stream = ingress::pod_connector()?.connect(name, stream).await;
-        send(stream.map_err(|e| format!("Get {url:?}: {e}"))?, request).await
-    } else {
-        send(stream, request).await
-    };
-    match answer.map_err(|e| format!("Get {url:?}: {e}"))? {
-        200..400 => Ok(()),
-        status => Err(format!("HTTP probe failed with statuscode: {status}")),
-    }
-}
-
-/// Sends the request, reads the whole response, and returns its status. Redirects are not followed,
-/// and count as success, as in Kubernetes for redirects to another host.
-async fn send<S>(stream: S, request: Request<Empty<Bytes>>) -> Result<u16, String>
-where
-    S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
-{
-    let io = TokioIo::new(stream);
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(io).await.map_err(|e| e.to_string())?;
-    let exchange = async {
-        let answer = sender.send_request(request).await.map_err(|e| e.to_string())?;
-        let status = answer.status().as_u16();
-        // Only the status matters, so a longer body is truncated without an error.
-        let _body = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect().await;
-        Ok(status)
-    };
-    // The connection must be polled for the exchange to make progress; the exchange notices the end
-    // or failure of the connection by itself.
-    let drive = async {
-        let _end = connection.await;
-        std::future::pending::<Result<u16, String>>().await
-    };
-    tokio::select! {
-        biased;
-        answer = exchange => answer,
-        never = drive => never,
-    }
 }
 
 #[cfg(test)]
@@ -159,7 +89,7 @@ mod tests {
 
     async fn check(action: Action, timeout_ms: u64) -> Result<(), String> {
         let ip = Some("127.0.0.1".parse().unwrap());
-        match act(&action, ip, Duration::from_millis(timeout_ms)).await {
+        match act(Purpose::Probe, &action, ip, Duration::from_millis(timeout_ms)).await {
             Outcome::Success => Ok(()),
             Outcome::Failure(why) => Err(why),
             Outcome::Unknown => Err("unknown".to_owned()),
@@ -170,8 +100,6 @@ mod tests {
     async fn http_probe_result_follows_the_status_code() {
         let ok = server("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await;
         assert_eq!(check(get(ok), 60_000).await, Ok(()));
-        let moved = server("HTTP/1.1 302 Found\r\nlocation: /x\r\ncontent-length: 0\r\n\r\n").await;
-        assert_eq!(check(get(moved), 60_000).await, Ok(()));
         let busy = server("HTTP/1.1 503 Busy\r\ncontent-length: 0\r\n\r\n").await;
         let failed = "HTTP probe failed with statuscode: 503".to_owned();
         assert_eq!(check(get(busy), 60_000).await, Err(failed));
@@ -191,7 +119,7 @@ mod tests {
         drop(listener);
         let why = check(Action::Tcp { host: None, port }, 60_000).await.unwrap_err();
         assert!(why.starts_with(&format!("dial tcp 127.0.0.1:{port}: ")), "{why}");
-        let none = act(&get(port), None, Duration::from_secs(60)).await;
+        let none = act(Purpose::Probe, &get(port), None, Duration::from_secs(60)).await;
         assert_eq!(none, Outcome::Failure("the pod has no IP address".to_owned()));
     }
 }

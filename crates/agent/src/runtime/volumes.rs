@@ -135,6 +135,13 @@ fn mounts(disk: &Disk, want: &Assignment, make: &Make) -> io::Result<Vec<Contain
     }
     let taken = |path: &str| spec.mounts.iter().any(|m| m.path == path);
     if let Some(hosts) = want.sandbox.hosts.as_ref().filter(|_| !taken("/etc/hosts")) {
+        let of_node = want
+            .sandbox
+            .host_network
+            .then(|| std::fs::read_to_string("/etc/hosts").unwrap_or_default());
+        let whole =
+            of_node.map(|of_node| agent_core::pod::files::host_network_hosts(&of_node, hosts));
+        let hosts = whole.as_ref().unwrap_or(hosts);
         all.push(bind(disk.pod_file(&want.uid, "hosts", hosts)?, "/etc/hosts", false, ""));
     }
     if !taken("/etc/resolv.conf") {

@@ -102,20 +102,25 @@ impl Disk {
         let have = self.pod(uid)?.unwrap_or_default();
         directory(&self.root.join("pods").join(uid), 0o700)?;
         failpoint::reached("after-pod-directory");
+        let mut result = Ok(());
         for volume in &want.volumes {
             let hash = volume.hash();
             if have.get(&volume.name) == Some(&hash) {
                 continue;
             }
             let Ok(source) = &volume.source else { continue };
-            self.write_one(uid, volume, source).map_err(|e| explain(volume, &e))?;
+            // One volume that fails must not keep the others from being updated.
+            if let Err(error) = self.write_one(uid, volume, source) {
+                result = result.and(Err(explain(volume, &error)));
+                continue;
+            }
             failpoint::reached("after-volume");
             let dir = self.base(source).join("pods").join(uid).join("written");
             directory(&dir, 0o700)?;
             replace(&dir.join(component(&volume.name)?), hash.as_bytes(), 0o600)?;
             failpoint::reached("after-volume-written");
         }
-        Ok(())
+        result
     }
 
     fn base(&self, source: &Source) -> &Path {
@@ -436,11 +441,17 @@ fn swap(dir: &Path, files: &Files, volume: &VolumeSpec) -> io::Result<()> {
         let name = name.to_string_lossy();
         if name.starts_with("..") && name != "..data" && name != fresh {
             remove_tree(&dir.join(&*name))?;
-        } else if !name.starts_with("..") && !tops.contains(&*name) {
+        } else if !name.starts_with("..") && !tops.contains(&*name) && is_own_link(dir, &name) {
             fs::remove_file(dir.join(&*name))?;
         }
     }
     Ok(())
+}
+
+/// Whether an entry of a volume was made by [`swap`]. Other entries are the mount points of volumes
+/// that a container has inside this one.
+fn is_own_link(dir: &Path, name: &str) -> bool {
+    fs::read_link(dir.join(name)).is_ok_and(|target| target == Path::new("..data").join(name))
 }
 
 fn host(path: &Path, kind: HostKind) -> io::Result<()> {
@@ -453,15 +464,16 @@ fn host(path: &Path, kind: HostKind) -> io::Result<()> {
         ))),
     };
     match kind {
+        // Without a type, the container runtimes of Kubernetes create a missing directory.
+        HostKind::Any | HostKind::DirectoryOrCreate if meta.is_err() => {
+            fs::DirBuilder::new().recursive(true).mode(0o755).create(path)
+        }
         HostKind::Any => Ok(()),
         HostKind::Directory => must(fs::FileType::is_dir, "directory"),
         HostKind::File => must(fs::FileType::is_file, "file"),
         HostKind::Socket => must(FileTypeExt::is_socket, "socket file"),
         HostKind::CharDevice => must(FileTypeExt::is_char_device, "character device"),
         HostKind::BlockDevice => must(FileTypeExt::is_block_device, "block device"),
-        HostKind::DirectoryOrCreate if meta.is_err() => {
-            fs::DirBuilder::new().recursive(true).mode(0o755).create(path)
-        }
         HostKind::DirectoryOrCreate => must(fs::FileType::is_dir, "directory"),
         HostKind::FileOrCreate if meta.is_err() => write(path, b"", 0o644),
         HostKind::FileOrCreate => must(fs::FileType::is_file, "file"),

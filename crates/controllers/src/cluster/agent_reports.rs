@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
-use k8s_openapi::api::core::v1::{Node, NodeStatus};
+use k8s_openapi::api::core::v1::{Node, NodeStatus, Pod};
 use model::{
     Key, Labels, NodeName, Object,
-    session::{ObservedEvent, ToServer},
+    session::{ObservedEvent, ObservedPod, ToServer},
 };
 use serde_json::{Value, json};
 use state::{Command, Expect, NewEvent, Op, Part, View};
@@ -14,6 +14,17 @@ use super::static_pod;
 
 /// The source of the events that agents report.
 const SOURCE: &str = "mainstay-agent";
+
+/// The conditions of a pod that its agent sets and removes.
+const AGENT_CONDITIONS: [&str; 7] = [
+    "PodScheduled",
+    "PodReadyToStartContainers",
+    "Initialized",
+    "ContainersReady",
+    "Ready",
+    "PodResizePending",
+    "PodResizeInProgress",
+];
 
 /// How long a server may be unresponsive before pod traffic is no longer sent to it. Kubernetes
 /// also drops an unresponsive server after 15 seconds.
@@ -59,7 +70,8 @@ pub fn command(view: &View, node: &NodeName, message: ToServer) -> Option<Comman
         }
         ToServer::Node(reported) => update_node(live?, Labels::new(), status(*reported)),
         ToServer::Pods(pods) => {
-            let pods = pods.into_iter().map(Into::into).collect();
+            let pods =
+                pods.into_iter().map(|pod| with_foreign_conditions(view, pod).into()).collect();
             Some(Command::Observe { node, pods })
         }
         ToServer::Events(events) => Some(Command::Write(events.into_iter().map(event).collect())),
@@ -69,6 +81,26 @@ pub fn command(view: &View, node: &NodeName, message: ToServer) -> Option<Comman
         | ToServer::Programmed(_)
         | ToServer::Survivors(_) => None,
     }
+}
+
+/// A report with the pod's conditions that agents do not own as they are stored, such as those of
+/// readiness gates. The agent may not have seen their last change yet.
+fn with_foreign_conditions(view: &View, mut report: ObservedPod) -> ObservedPod {
+    let live = view.object(&report.key).and_then(Object::view::<Pod>);
+    let stored = live.and_then(|pod| pod.status.as_ref()?.conditions.as_ref());
+    let foreign =
+        stored.into_iter().flatten().filter(|one| !AGENT_CONDITIONS.contains(&one.type_.as_str()));
+    for condition in foreign {
+        let conditions = report.status.conditions.get_or_insert_default();
+        match conditions.iter_mut().find(|reported| reported.type_ == condition.type_) {
+            // An agent that evicts a pod sets this condition itself.
+            Some(reported) if reported.type_ == "DisruptionTarget" && reported.status == "True" => {
+            }
+            Some(reported) => reported.clone_from(condition),
+            None => conditions.push(condition.clone()),
+        }
+    }
+    report
 }
 
 /// The command that sets the labels and status of a node. Unlike [`Command::ObserveNode`], it is

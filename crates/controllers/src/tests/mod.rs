@@ -40,6 +40,7 @@ mod preemption;
 mod properties;
 mod quota;
 mod rbac;
+mod readiness_gate;
 mod rebalance;
 mod releases;
 mod replica_set;

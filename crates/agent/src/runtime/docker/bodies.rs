@@ -125,19 +125,18 @@ pub(super) fn mount(mount: &ContainerMount) -> BindMount {
     match mount {
         ContainerMount::Bind { source, target, read_only, propagation } => {
             let propagation = match *propagation {
-                "rslave" => MountBindOptionsPropagationEnum::RSLAVE,
-                "rshared" => MountBindOptionsPropagationEnum::RSHARED,
-                _ => MountBindOptionsPropagationEnum::RPRIVATE,
+                "rslave" => Some(MountBindOptionsPropagationEnum::RSLAVE),
+                "rshared" => Some(MountBindOptionsPropagationEnum::RSHARED),
+                // Docker's default is `rprivate`, except in or above its root directory, where it
+                // rejects that mode.
+                _ => None,
             };
             BindMount {
                 source: Some(source.to_string_lossy().into_owned()),
                 target: Some(target.clone()),
                 typ: Some(MountType::BIND),
                 read_only: Some(*read_only),
-                bind_options: Some(MountBindOptions {
-                    propagation: Some(propagation),
-                    ..MountBindOptions::default()
-                }),
+                bind_options: Some(MountBindOptions { propagation, ..MountBindOptions::default() }),
                 ..BindMount::default()
             }
         }

@@ -5,6 +5,7 @@
 mod bodies;
 mod client;
 mod containers;
+mod exec_process;
 mod images;
 mod inspect;
 mod logins;

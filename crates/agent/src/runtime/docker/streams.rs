@@ -75,8 +75,8 @@ impl StreamService for DockerRuntime {
             cmd: Some(command.to_vec()),
             ..CreateExecOptions::default()
         };
+        let exec = self.call(CALL_TIMEOUT, self.client.create_exec(container, options)).await?.id;
         let run = async {
-            let exec = self.client.create_exec(container, options).await?.id;
             let start = self.client.start_exec(&exec, Some(StartExecOptions::default())).await?;
             let mut captured = Vec::new();
             if let StartExecResults::Attached { mut output, input } = start {
@@ -94,7 +94,10 @@ impl StreamService for DockerRuntime {
             Ok(result) => result.map_err(error),
             // The command counts as timed out only if the daemon still responds.
             Err(_) => {
-                self.call(PING_TIMEOUT, self.client.ping()).await?;
+                let seen = self.call(PING_TIMEOUT, self.client.inspect_exec(&exec)).await?;
+                if let Some(pid) = seen.pid.filter(|_| seen.running == Some(true)) {
+                    super::exec_process::kill(pid, container);
+                }
                 Ok(ExecResult::TimedOut)
             }
         }

@@ -99,7 +99,7 @@ pub enum ContainerMount {
         target: String,
         /// Whether the mount is read-only.
         read_only: bool,
-        /// `rslave` or `rshared`; anything else means `rprivate`.
+        /// `rslave` or `rshared`; anything else means the engine's default.
         propagation: &'static str,
     },
     /// The files of an image.
