@@ -2,7 +2,7 @@
 
 use std::sync::PoisonError;
 
-use delivery::purpose::VIA_TRAILER;
+use delivery::purpose::{OPERATION_TRAILER, VIA_TRAILER};
 use model::Key;
 use serde_json::Value;
 use state::View;
@@ -12,7 +12,7 @@ use crate::{error::Error, source::SourceSync};
 
 impl SourceSync {
     /// The manifest of an object in the applied commit, without defaults. `None` if it has none, or
-    /// if kubectl's own record is current, because the last change came through the API.
+    /// if the last change came through the API: then kubectl's own record applies, or its absence.
     pub async fn pushed_manifest(&self, key: Key, view: &View) -> Result<Option<Value>, Error> {
         let cache = self.render_cache.clone();
         let find = move |repository: &mut SourceRepository| {
@@ -22,11 +22,14 @@ impl SourceSync {
             else {
                 return Ok(None);
             };
-            if live.annotation(kinds::LAST_APPLIED).is_some() {
-                let last = repository.mirror.reader()?.commit(&origin.commit).ok();
-                if last.is_none_or(|commit| commit.trailer(VIA_TRAILER).is_some()) {
-                    return Ok(None);
-                }
+            let has_record = live.annotation(kinds::LAST_APPLIED).is_some();
+            let last = repository.mirror.reader()?.commit(&origin.commit).ok();
+            let is_from_api = last.map_or(has_record, |commit| {
+                let is_operation = commit.trailer(OPERATION_TRAILER).is_some();
+                commit.trailer(VIA_TRAILER).is_some() && (has_record || !is_operation)
+            });
+            if is_from_api {
+                return Ok(None);
             }
             let rendered = repository.render(&head.commit)?;
             let manifests = rendered.manifests().with_custom(view.kinds(), &mut Default::default());
