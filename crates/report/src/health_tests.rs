@@ -208,6 +208,70 @@ fn ingress_backend_in_another_namespace_needs_a_reference_grant() {
         faults.contains("RefNotPermitted: Service alias points to Service bank/web"),
         "{faults}"
     );
+    let steps = explained(&cluster, "Ingress.networking.k8s.io/shop/site");
+    assert!(steps.contains("add a ReferenceGrant in namespace bank"), "{steps}");
+}
+
+fn explained(cluster: &Cluster, path: &str) -> String {
+    let steps = why(cluster.state.view(), &key(path), &|_| Vec::new()).unwrap();
+    steps.iter().map(|step| format!("{} {}: {}\n", step.what, step.name, step.says)).collect()
+}
+
+#[test]
+fn why_names_the_finalizers_that_hold_a_namespace() {
+    let mut cluster = cluster();
+    let mut held = claim();
+    held["metadata"]["finalizers"] = json!(["backup.example/copy"]);
+    cluster.put(&held);
+    assert!(!explained(&cluster, "Namespace//shop").contains("finalizer"));
+    let delete =
+        Op::Delete { key: key("Namespace//shop"), uid: String::new(), grace_seconds: None };
+    cluster.run(Command::Write(vec![delete]));
+    let steps = explained(&cluster, "Namespace//shop");
+    assert!(
+        steps.contains("finalizer backup.example/copy: holds PersistentVolumeClaim shop/data"),
+        "{steps}"
+    );
+}
+
+#[test]
+fn why_shows_that_a_webhook_refuses_the_pods_of_a_deployment() {
+    let mut cluster = cluster();
+    let view = cluster.state.view().clone();
+    let set =
+        view.owned_by(view.object(&key("Deployment.apps/shop/web")).unwrap().uid()).next().unwrap();
+    cluster.run(Command::Write(vec![Op::Event(state::NewEvent {
+        regarding: set.key().clone(),
+        uid: set.uid().to_owned(),
+        warning: true,
+        reason: "FailedCreate".to_owned(),
+        message: "Error creating: admission webhook \"images.example\" denied the request"
+            .to_owned(),
+        source: "replicaset-controller".to_owned(),
+    })]));
+    let steps = explained(&cluster, "Deployment.apps/shop/web");
+    assert!(steps.contains("warning FailedCreate: Error creating: admission webhook"), "{steps}");
+}
+
+#[test]
+fn status_names_a_password_secret_without_its_key() {
+    let mut cluster = cluster();
+    let metadata = json!({ "name": "users", "namespace": "shop" });
+    cluster.put(&json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": { "htpasswd": "" } }));
+    let backend = json!({ "service": { "name": "web", "port": { "number": 80 } } });
+    let mut ingress = object(
+        "networking.k8s.io/v1",
+        "Ingress",
+        "site",
+        json!({ "defaultBackend": backend }),
+        json!({}),
+    );
+    ingress["metadata"]["annotations"] = json!({
+        "nginx.ingress.kubernetes.io/auth-type": "basic", "nginx.ingress.kubernetes.io/auth-secret": "users",
+    });
+    cluster.put(&ingress);
+    let faults = faults(&cluster, 0).join("\n");
+    assert!(faults.contains("AccessDenied: Secret shop/users has no key \"auth\""), "{faults}");
 }
 
 #[test]
@@ -332,7 +396,7 @@ fn every_kind_has_the_series_of_kube_state_metrics() {
         kube_job_status_active shop,dump-1 0
         kube_job_status_succeeded shop,dump-1 0
         kube_job_status_start_time shop,dump-1 1795219200
-        kube_job_status_failed shop,dump-1,BackoffLimitExceeded 2
+        kube_job_status_failed shop,dump-1,BackoffLimitExceeded 1
         kube_job_failed shop,dump-1,true 1
         kube_job_failed shop,dump-1,false 0
         kube_job_failed shop,dump-1,unknown 0

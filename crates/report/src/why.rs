@@ -4,8 +4,14 @@
 use std::collections::BTreeMap;
 
 use health::{controller, pods_of};
-use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
-use model::{Key, Object, Timestamp};
+use k8s_openapi::{
+    api::{
+        apps::v1::ReplicaSet,
+        core::v1::{ContainerStatus, Event, Namespace, Pod},
+    },
+    apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
+};
+use model::{GroupKind, Key, Object, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::View;
@@ -16,6 +22,8 @@ use super::{claims::replaced_data, cluster::short, files::pod_line, history::sta
 const PODS_MAX: usize = 20;
 /// Maximum nodes listed for one reason; the others are counted.
 const NODES_MAX: usize = 3;
+/// Maximum objects listed that hold up a deletion; the others are counted.
+const HOLDERS_MAX: usize = 10;
 /// Maximum warnings about one object.
 const WARNINGS_MAX: usize = 5;
 
@@ -24,7 +32,7 @@ const WARNINGS_MAX: usize = 5;
 #[serde(rename_all = "camelCase")]
 pub struct WhyStep {
     /// The subject of the step (`container`, `Pod`, `ReplicaSet`, `Deployment`, `file`, `commit`,
-    /// `node`, `warning`).
+    /// `node`, `warning`, `finalizer`).
     pub what: String,
     /// The name of the subject.
     pub name: String,
@@ -65,6 +73,13 @@ pub fn why(
         steps.push(about(view, link));
         warnings(view, link, &mut steps);
     }
+    // A Deployment's pods are created by its ReplicaSets, which therefore get the refusals.
+    let is_active =
+        |set: &&Object| set.view::<ReplicaSet>().is_some_and(|set| set.spec.replicas != Some(0));
+    for set in view.owned_by(object.uid()).filter(is_active) {
+        warnings(view, set, &mut steps);
+    }
+    finalizers(view, object, &mut steps);
     let is_concerned = |claim: &Key| {
         let pods =
             pods_of(view, object).into_iter().filter_map(|pod| pod.view::<Pod>()?.spec.as_ref());
@@ -168,6 +183,39 @@ fn container(status: &ContainerStatus) -> String {
         says += &format!(", last: {reason} with exit code {}", last.exit_code);
     }
     format!("{says} ({})", status.image)
+}
+
+/// The finalizers for which a deletion waits: the object's own, and those of the objects in a
+/// namespace or of the custom resources of a definition.
+fn finalizers(view: &View, object: &Object, steps: &mut Vec<WhyStep>) {
+    if !object.is_terminating() {
+        return;
+    }
+    let mut all = vec![object];
+    if object.key().is::<Namespace>() {
+        all.extend(
+            view.stored_kinds()
+                .into_iter()
+                .flat_map(|kind| view.of_kind(&kind, Some(&object.key().name))),
+        );
+    } else if let Some(definition) = object.view::<CustomResourceDefinition>() {
+        let kind = GroupKind::new(&definition.spec.group, &definition.spec.names.kind);
+        all.extend(view.of_kind(&kind, None));
+    }
+    let mut held = all
+        .into_iter()
+        .flat_map(|one| one.meta().finalizers.iter().flatten().map(move |name| (one, name)));
+    for (one, name) in held.by_ref().take(HOLDERS_MAX) {
+        let says = format!(
+            "holds {} until its controller removes it; check that the controller runs",
+            one.key()
+        );
+        steps.push(step("finalizer", name, says));
+    }
+    match held.count() {
+        0 => {}
+        more => steps.push(step("finalizer", "", format!("and {more} more"))),
+    }
 }
 
 /// The latest warnings about an object, the newest first.
