@@ -147,7 +147,8 @@ groups:
       - alert: MainstayContainerRestarts
         expr: >-
           max by (namespace, pod, container)
-          (increase(kube_pod_container_status_restarts_total[15m])) > 3
+          (increase(kube_pod_container_status_restarts_total[15m])
+          or increase(kube_pod_init_container_status_restarts_total[15m])) > 3
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.pod }} ({{ $labels.container }}) is restarting frequently"

@@ -282,12 +282,15 @@ tests:
     interval: 1m
     input_series:
       - { series: 'kube_pod_container_status_restarts_total{namespace="shop",pod="web-1",container="main"}', values: 0x14 1x4 2+1x10 }
+      - { series: 'kube_pod_init_container_status_restarts_total{namespace="shop",pod="web-1",container="proxy"}', values: 0x14 1x4 2+1x10 }
     promql_expr_test:
       - { eval_time: 19m, expr: 'ALERTS{alertname="MainstayContainerRestarts",alertstate="firing"}' }
       - eval_time: 23m
         expr: 'ALERTS{alertname="MainstayContainerRestarts",alertstate="firing"}'
         exp_samples:
           - labels: 'ALERTS{alertname="MainstayContainerRestarts",alertstate="firing",severity="warning",namespace="shop",pod="web-1",container="main"}'
+            value: 1
+          - labels: 'ALERTS{alertname="MainstayContainerRestarts",alertstate="firing",severity="warning",namespace="shop",pod="web-1",container="proxy"}'
             value: 1
   - name: MainstayAllServersDown
     interval: 1m

@@ -342,6 +342,17 @@ fn of_pod(object: &Object, pod: &Pod, out: &mut Vec<Sample>) {
     let (kind, by) = owner.map_or(("", ""), |o| (o.kind.as_str(), o.name.as_str()));
     let address = status.pod_ip.as_deref().unwrap_or_default();
     push("kube_pod_info", &[node, address, kind, by], 1.0);
+    if object.owners().is_empty() {
+        push("kube_pod_owner", &["", "", ""], 1.0);
+    }
+    for owner in object.owners() {
+        let is_controller = (owner.controller == Some(true)).to_string();
+        push("kube_pod_owner", &[&owner.kind, &owner.name, &is_controller], 1.0);
+    }
+    for container in status.init_container_statuses.iter().flatten() {
+        let restarts = number(count(Some(container.restart_count)));
+        push("kube_pod_init_container_status_restarts_total", &[&container.name], restarts);
+    }
     let current = status.phase.as_deref().unwrap_or("Pending");
     for phase in ["Pending", "Running", "Succeeded", "Failed", "Unknown"] {
         push("kube_pod_status_phase", &[phase], flag(phase == current));

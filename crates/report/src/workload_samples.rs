@@ -108,7 +108,9 @@ fn job(job: &Job, series: &mut Series<'_>) {
     series.time("kube_job_status_completion_time", status.completion_time.as_ref());
     let condition = |kind: &str| status.conditions.iter().flatten().find(|c| c.type_ == kind);
     let reason = condition("Failed").and_then(|c| c.reason.as_deref()).unwrap_or_default();
-    series.labelled("kube_job_status_failed", &[reason], number(count(status.failed)));
+    let is_flag = ["BackoffLimitExceeded", "DeadlineExceeded", "Evicted"].contains(&reason);
+    let failed = if is_flag { 1 } else { count(status.failed) };
+    series.labelled("kube_job_status_failed", &[reason], number(failed));
     for (name, kind) in [("kube_job_complete", "Complete"), ("kube_job_failed", "Failed")] {
         let Some(condition) = condition(kind) else { continue };
         for state in ["true", "false", "unknown"] {
