@@ -35,6 +35,8 @@ pub fn notice(
     let (path, body) = match kind {
         NoticeKind::Github => {
             let state = github(notice.state);
+            // GitHub rejects the characters that take four bytes in UTF-8, such as emoji.
+            let description = description.replace(|c: char| c.len_utf8() == 4, "\u{fffd}");
             (status, json!({ "state": state, "context": context, "description": description }))
         }
         NoticeKind::Gitea => {

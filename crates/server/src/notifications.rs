@@ -142,15 +142,16 @@ impl Receiver {
     /// Runs the work from [`Notifier`] while this server is the leader, until `stop`.
     pub(super) async fn run(self, store: Store, stats: Arc<NotifyStats>, stop: CancellationToken) {
         let (mut views, mut roles) = (store.views(), store.roles());
-        let mut notifier = Notifier::new(&self.name);
+        let mut notifier = Notifier::new(&self.name, self.kind);
         while !stop.is_cancelled() {
             let view = views.borrow_and_update().clone();
             let mut wake_at = None;
             if !store.is_leader() {
-                notifier = Notifier::new(&self.name);
+                notifier = Notifier::new(&self.name, self.kind);
             } else if let Some(work) = notifier.next(&view, clock::now()) {
+                let commit = work.commit().clone();
                 let is_done = self.perform(&store, &view, work, &stats).await;
-                notifier.ended(is_done, clock::now());
+                notifier.ended(&commit, is_done, clock::now());
                 continue;
             } else {
                 wake_at = notifier.wake_at(&view, clock::now());
@@ -175,7 +176,7 @@ impl Receiver {
         let receiver = &self.name;
         let (id, sent) = match work {
             NotificationTask::Send(id, notice) => (id, self.send_notification(view, &notice).await),
-            NotificationTask::Drop(id) => {
+            NotificationTask::Drop(id, _) => {
                 (id, Err(Failure::Never("not delivered within a day".to_owned())))
             }
         };
@@ -221,6 +222,12 @@ impl Receiver {
             // The commit is on no branch. A project that the token cannot see gives 404 too.
             StatusCode::NOT_FOUND
                 if is_gitlab && text.to_lowercase().contains("commit not found") =>
+            {
+                Err(Failure::Never(message))
+            }
+            // Gitea's answer for a commit that was rebased before it was pushed.
+            StatusCode::INTERNAL_SERVER_ERROR
+                if self.kind == NoticeKind::Gitea && text.contains("object does not exist") =>
             {
                 Err(Failure::Never(message))
             }

@@ -62,17 +62,18 @@ impl World {
         while let Some((leading, view)) = self.leads()
             && let Some(work) = leading.notifier.as_ref().and_then(|n| n.next(&view, clock))
         {
+            let commit = work.commit().clone();
             let is_done = self.send_notification(&view, work);
             let notifier = self.leading.as_mut().and_then(|leading| leading.notifier.as_mut());
             let Some(notifier) = notifier else { return };
-            notifier.ended(is_done, clock);
+            notifier.ended(&commit, is_done, clock);
         }
     }
 
     /// Sends a notification. Returns whether it has left the outbox.
     fn send_notification(&mut self, view: &View, work: NotificationTask) -> bool {
         let id = match work {
-            NotificationTask::Drop(id) => id,
+            NotificationTask::Drop(id, _) => id,
             NotificationTask::Send(id, notice) => {
                 let Some(chat) = &mut self.chat else { return false };
                 let name = report::notification_id(view, &notice);

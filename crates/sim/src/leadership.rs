@@ -80,7 +80,7 @@ impl Leadership {
             drive_at: None,
             tell_at: None,
             publisher: Publisher::new(chat.cloned().into_iter().collect()),
-            notifier: chat.map(|chat| Notifier::new(&chat.name)),
+            notifier: chat.map(|chat| Notifier::new(&chat.name, chat.kind)),
             export_at: None,
             late_push: None,
             sources: BTreeMap::new(),

@@ -3,6 +3,7 @@
 
 mod admit;
 mod drive;
+mod notify;
 mod push_limit;
 mod session;
 
