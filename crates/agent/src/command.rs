@@ -84,6 +84,12 @@ impl Netns {
     }
 }
 
+/// The home directory of the agent's user, from the value of `HOME`, which systemd does not set for
+/// root.
+pub(crate) fn home(variable: Option<std::ffi::OsString>) -> PathBuf {
+    variable.filter(|value| !value.is_empty()).map_or_else(|| "/root".into(), PathBuf::from)
+}
+
 /// Runs a program and returns its stdout. The program is killed at the deadline.
 pub async fn run(
     netns: &Netns,
@@ -99,6 +105,8 @@ pub async fn run(
     let mut command = netns.command(program);
     // The agent parses the tools' messages, so they must not be translated.
     command.args(args).env("LC_ALL", "C").kill_on_drop(true);
+    // Credential helpers find their keys there.
+    command.env("HOME", home(std::env::var_os("HOME")));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(start)?;
     let mut pipe = child.stdin.take();

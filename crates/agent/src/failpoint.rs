@@ -1,4 +1,4 @@
-//! Points at which a test may kill the agent.
+//! Points at which a test may kill the agent. They have no effect in a release build.
 
 use std::sync::OnceLock;
 
@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 pub(crate) fn reached(point: &str) {
     static WANTED: OnceLock<Option<String>> = OnceLock::new();
     let wanted = WANTED.get_or_init(|| std::env::var("MAINSTAY_FAILPOINT").ok());
-    if wanted.as_deref() == Some(point) {
+    if cfg!(debug_assertions) && wanted.as_deref() == Some(point) {
         std::process::abort();
     }
 }

@@ -17,8 +17,12 @@ use rustls::{
 };
 
 /// The files with the machine's root certificates, on Debian, on Fedora and elsewhere.
-const SYSTEM_BUNDLES: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+const SYSTEM_BUNDLES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/cert.pem",
+];
 
 /// Where the trusted certificates come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 //!
 //! In: names and key files. Out: certificates, rustls configurations, the [`Identity`] of a peer,
 //! and a peer's responses. Used by `server`, `agent` and `cli`. Not here: permissions and token
-//! claims (`api` decides on both), and join token records (`server::membership::join`).
+//! claims (`apiserver` decides on both), and join token records (`server::membership::join`).
 //!
 //! Inside the cluster only TLS 1.3 is supported. As in Kubernetes, the CN of a certificate is the
 //! user, and each O is a group. Hosts outside the cluster are reached by [`ExternalClient`].

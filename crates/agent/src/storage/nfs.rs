@@ -16,6 +16,9 @@ const VERSIONS: [&str; 3] = ["vers=4.2", "vers=4.1", "vers=4.0"];
 /// Mount options that choose a version, or that only version 3 has.
 const DECISIVE: [&str; 9] =
     ["vers", "nfsvers", "minorversion", "v3", "v4", "udp", "mountport", "mountproto", "mountvers"];
+/// Mount options for `mount`, `mount.nfs` and systemd, which the kernel rejects.
+const OF_MOUNT_COMMAND: [&str; 10] =
+    ["_netdev", "nofail", "auto", "noauto", "user", "users", "nouser", "owner", "comment", ""];
 /// Timeout for a name lookup or a trial mount: an unresponsive server must not delay the start of
 /// other pods.
 const TRIAL: Duration = Duration::from_secs(10);
@@ -26,12 +29,31 @@ pub(crate) async fn choose_versions(want: &mut Assignment, container: &str) {
     for volume in &mut want.volumes {
         if let Ok(Source::Nfs { server, path, options }) = &mut volume.source
             && mounts.iter().any(|mount| mount.volume == volume.name)
-            && !has_version(options)
         {
-            let version = newest_of(server, path, options).await;
-            options.extend(version.map(str::to_owned));
+            let needs_version_4 = keep_kernel_options(options);
+            if !has_version(options) {
+                let version = newest_of(server, path, options).await;
+                options.extend(version.or(needs_version_4.then_some("vers=4")).map(str::to_owned));
+            }
         }
     }
+}
+
+/// Removes the options that only `mount.nfs` understands, and a version of just 4, for which
+/// `mount.nfs` negotiates the minor version. Returns whether there was such a version.
+fn keep_kernel_options(options: &mut Vec<String>) -> bool {
+    let all: Vec<&str> =
+        options.iter().flat_map(|option| option.split(',')).map(str::trim).collect();
+    let has_minor_version = all.iter().any(|option| option.starts_with("minorversion="));
+    let is_version_4 =
+        |option: &str| !has_minor_version && ["vers=4", "nfsvers=4", "v4"].contains(&option);
+    let is_for_kernel = |option: &&&str| {
+        let name = option.split('=').next().unwrap_or_default();
+        !(OF_MOUNT_COMMAND.contains(&name) || name.starts_with("x-") || is_version_4(option))
+    };
+    let needs_version_4 = all.iter().any(|option| is_version_4(option));
+    *options = all.iter().filter(is_for_kernel).map(|option| (*option).to_owned()).collect();
+    needs_version_4
 }
 
 fn has_version(options: &[String]) -> bool {
@@ -108,5 +130,19 @@ mod tests {
             assert!(has_version(&[option.to_owned()]), "{option}");
         }
         assert!(!has_version(&["hard".to_owned(), "rsize=1048576".to_owned()]));
+    }
+
+    #[test]
+    fn options_of_the_mount_command_are_removed_and_version_4_is_negotiated() {
+        let kept = |text: &str| {
+            let mut options = Vec::from_iter(text.split(' ').map(str::to_owned));
+            (keep_kernel_options(&mut options), options.join(","))
+        };
+        assert_eq!(
+            kept("hard,_netdev nofail x-systemd.automount nfsvers=4"),
+            (true, "hard".to_owned())
+        );
+        assert_eq!(kept("vers=4 minorversion=1"), (false, "vers=4,minorversion=1".to_owned()));
+        assert_eq!(kept("nfsvers=4.1"), (false, "nfsvers=4.1".to_owned()));
     }
 }

@@ -17,12 +17,13 @@ use config::AcmeConfig;
 use controllers::{acme, acme::CertificateOrder};
 use hyper::{Request, Uri, header};
 use instant_acme::{
-    Account, AccountCredentials, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType,
-    ExternalAccountKey, HttpClient, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
-    RetryPolicy,
+    Account, AccountCredentials, AuthorizationStatus, BodyWrapper, BytesResponse,
+    CertificateIdentifier, ChallengeType, ExternalAccountKey, HttpClient, Identifier, NewAccount,
+    NewOrder, Order, OrderStatus, Problem, RetryPolicy,
 };
 use model::{Revision, Timestamp};
 use pki::{ExternalClient, TrustAnchors};
+use rustls::pki_types::{CertificateDer, pem::PemObject};
 use state::Command;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -244,7 +245,18 @@ impl Acme {
         }
         let hosts: Vec<Identifier> = order.hosts.iter().cloned().map(Identifier::Dns).collect();
         let new = NewOrder::new(&hosts);
-        let mut order = match self.account(store).await?.new_order(&new).await {
+        let account = self.account(store).await?;
+        // Let's Encrypt exempts the replacement of a certificate from its rate limits (RFC 9773). A
+        // server may not support that, or not know the certificate; then a plain order follows.
+        let mut renewal = None;
+        if let Some(previous) = previous_certificate(store, order) {
+            renewal = account.new_order(&NewOrder::new(&hosts).replaces(previous)).await.ok();
+        }
+        let ordered = match renewal {
+            Some(renewal) => Ok(renewal),
+            None => account.new_order(&new).await,
+        };
+        let mut order = match ordered {
             Err(instant_acme::Error::Api(problem))
                 if problem.r#type.as_deref() == Some(UNKNOWN_ACCOUNT) =>
             {
@@ -372,6 +384,16 @@ async fn learned(agents: &Dispatch, revision: Revision) {
     let all = reports.wait_for(|agents| agents.programmed() >= revision);
     // The order continues even if some nodes are late.
     let _late = timeout(LEARN_MAX, all).await.is_err();
+}
+
+/// The certificate that an order renews, if its Secret has one.
+fn previous_certificate(
+    store: &Store,
+    order: &CertificateOrder,
+) -> Option<CertificateIdentifier<'static>> {
+    let chain = kinds::tls_secret(store.view().object(&order.secret)).ok()?.chain;
+    let leaf = CertificateDer::from_pem_slice(&chain).ok()?;
+    CertificateIdentifier::try_from(&leaf).ok().map(CertificateIdentifier::into_owned)
 }
 
 /// The reason why an order failed: the problem that the ACME server found at a host, or else

@@ -24,10 +24,10 @@ pub(super) struct NodeLogins {
     pub(super) fault: Option<String>,
 }
 
-/// The file that `docker login` writes for the agent's user. systemd sets no `HOME` for root.
+/// The file that `docker login` writes for the agent's user.
 pub(super) fn config_path() -> PathBuf {
     let variable = |name| std::env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
-    let of_home = || variable("HOME").unwrap_or_else(|| "/root".into()).join(".docker");
+    let of_home = || crate::command::home(std::env::var_os("HOME")).join(".docker");
     variable("DOCKER_CONFIG").unwrap_or_else(of_home).join("config.json")
 }
 
@@ -93,5 +93,17 @@ mod tests {
         run(&Netns::own(), "install", &[&script, &program], "", HELPER).await.unwrap();
         let found = call_helper(&HelperCall { program, server: "reg.test".into() }).await;
         assert_eq!((&*found.logins[0].user, &*found.logins[0].password), ("get", "reg.test"));
+    }
+
+    /// Runs itself again without `HOME`, as systemd starts the agent.
+    #[tokio::test]
+    async fn helpers_get_a_home_directory() {
+        if std::env::var_os("HOME").is_none() {
+            let home = run(&Netns::own(), "printenv", &["HOME"], "", HELPER).await.unwrap();
+            return assert_eq!(home, "/root\n");
+        }
+        let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+        let output = again.arg("helpers_get_a_home_directory").env_remove("HOME").output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains("1 passed"), "{output:?}");
     }
 }
