@@ -208,6 +208,10 @@ async fn wait(
     if last.commit.is_empty() {
         last = report(&api.view(), &commit, None);
     }
+    // A smoke test may follow at once.
+    if last.outcome == WaitOutcome::Healthy && !limit.is_zero() {
+        api.backend.programmed(&api.view()).await;
+    }
     Ok(Json(last))
 }
 

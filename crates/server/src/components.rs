@@ -127,6 +127,7 @@ impl Components {
         let apiserver::Routers { tls, plain } = apiserver::routers(self.backend.clone());
         let forwarded = forward::router(store.clone(), main_source.clone(), nudge.clone())
             .merge(forward::pages(pages.clone()))
+            .merge(crate::http::programmed::router(agents.clone()))
             .merge(settings::sync::router(settings.clone()));
         let audited = join::router(Arc::new(joins)).merge(rotation::router(self.rotations.clone()));
         let services = Services {

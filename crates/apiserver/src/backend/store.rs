@@ -11,6 +11,12 @@ pub trait StoreBackend: Send + Sync {
     /// The newest view, now and whenever it changes.
     fn views(&self) -> watch::Receiver<View>;
 
+    /// Returns once the connected nodes have the Services of a View in their rules, or after a few
+    /// seconds.
+    fn programmed<'a>(&'a self, _view: &'a View) -> BoxFuture<'a, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     /// Appends commands to the Raft log through the leader, and returns their outcomes once they
     /// are in this server's View.
     fn propose(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<Vec<Outcome>, Failure>>;

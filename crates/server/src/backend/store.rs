@@ -10,6 +10,10 @@ use tokio::sync::watch;
 use super::Backend;
 
 impl StoreBackend for Backend {
+    fn programmed<'a>(&'a self, view: &'a View) -> BoxFuture<'a, ()> {
+        crate::http::programmed::wait(&self.store, &self.agents, view).boxed()
+    }
+
     fn views(&self) -> watch::Receiver<View> {
         self.store.views()
     }
