@@ -215,14 +215,16 @@ fn postgresql_loses_no_acknowledged_row_in_rollbacks_and_a_rebuild() {
     assert_no_row_is_lost(&w, &writer, "after a migration");
     assert_eq!(running(&w, "db"), second, "the database was not restarted");
 
-    // A commit grows the claim and breaks the database. The revert keeps the size.
+    // A commit grows the claim and breaks the database. A claim cannot shrink, so the commit is not
+    // rolled back, and a person pushes the fix.
     await_capacity(&w, "1Gi");
     let files = [("db.json", &*database("2Gi", "unknown=2"))];
-    let revert = push_and_await_revert(&w, &files, "Grow the database\n\nDeploy-Deadline: 8s");
-    let left_out = revert.split_once("Not reverted").map(|(_, list)| list);
-    assert!(left_out.is_some_and(|list| list.contains("volumeClaimTemplates")), "{revert}");
-    let file = fs::read_to_string(w.path("work/db.json")).unwrap();
-    assert!(file.contains("2Gi") && file.contains("work_mem=4MB"), "{file}");
+    let failing = w.push(&files, "Grow the database\n\nDeploy-Deadline: 8s");
+    until("status says that the rollback is blocked", || {
+        w.status(1).filter(|status| status.to_string().contains("was not rolled back"))
+    });
+    assert_eq!(w.bare(&["rev-parse", "main"]).unwrap().trim(), failing);
+    w.healthy(1, &w.push(&[("db.json", &database("2Gi", "work_mem=4MB"))], "Fix the database"));
     await_capacity(&w, "2Gi");
     assert_no_row_is_lost(&w, &writer, "after a resize");
 
