@@ -5,7 +5,7 @@
 //! derived from State ([`complete`]), or a [`Refusal`]; also warnings for the author, and the
 //! amounts charged to quotas ([`Ledger`]). Called by the API's write path and by the controllers
 //! that create pods, so that the same rules apply to all pods. The crate is pure. Not here: the
-//! identity of the user (`api`) and per-kind validation (`kinds`).
+//! identity of the user (`apiserver`) and per-kind validation (`kinds`).
 //!
 //! | rule | mutates | rejects |
 //! |---|---|---|

@@ -2,8 +2,8 @@
 //!
 //! Takes an object and a [`View`]. Returns its [`Health`] for users and metrics and, for a
 //! workload, the [`Shortfall`] by which commits are evaluated; the former is derived from the
-//! latter. `plan` and `report` call this crate, and their tests cover it with real controllers. It
-//! uses no clocks and issues no commands.
+//! latter. `controllers` and `report` call this crate, and their tests cover it with real
+//! controllers. It uses no clocks and issues no commands.
 
 mod cause;
 mod gateway;

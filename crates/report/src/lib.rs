@@ -6,8 +6,8 @@
 //! and their commit messages, the note on a desired commit, metric samples, the steps of `mainstay
 //! why`, the lines of `mainstay history`, the drawing of `mainstay tree --svg`, the [`Overview`]
 //! for the web UI, the [`PlanReport`] of `mainstay plan`, the [`RebalanceReport`] of `mainstay
-//! rebalance`, and security findings ([`security()`]). `api`, `gitops::status` and `cli` call this
-//! crate. It does not use Git, the metrics registry, clocks or Secret data.
+//! rebalance`, and security findings ([`security()`]). `apiserver`, `gitops::status` and `cli` call
+//! this crate. It does not use Git, the metrics registry, clocks or Secret data.
 
 mod branches;
 mod burst;

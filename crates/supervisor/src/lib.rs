@@ -1,9 +1,9 @@
 #![expect(clippy::disallowed_methods, reason = "I/O: reads the failpoint, ends the process")]
 //! Exits the process when a task that is critical to a server or agent panics.
 //!
-//! Covers the long-running tasks and threads of `server`, `agent`, `raft`, `api` and `ingress`. A
-//! panic produces a log line and exit code 3, after which systemd restarts the process. Otherwise a
-//! server would remain the leader without controllers and appear healthy.
+//! Covers the long-running tasks and threads of `server`, `agent`, `raft`, `apiserver` and
+//! `ingress`. A panic produces a log line and exit code 3, after which systemd restarts the
+//! process. Otherwise a server would remain the leader without controllers and appear healthy.
 //!
 //! Not for work on a single request, connection or commit: its input may be hostile, so a panic
 //! fails only that work.
@@ -66,12 +66,16 @@ struct PanicGuard {
 }
 
 impl PanicGuard {
-    /// Panics immediately if `MAINSTAY_FAILPOINT` is `panic:` followed by the name of the task.
+    /// In a debug build, panics immediately if `MAINSTAY_FAILPOINT` is `panic:` followed by the
+    /// name of the task.
     fn new(task: &'static str) -> Self {
         static FAILPOINT: OnceLock<Option<String>> = OnceLock::new();
         let guard = Self { task };
         let failpoint = FAILPOINT.get_or_init(|| std::env::var("MAINSTAY_FAILPOINT").ok());
-        let failing = failpoint.as_deref().and_then(|point| point.strip_prefix("panic:"));
+        let failing = failpoint
+            .as_deref()
+            .filter(|_| cfg!(debug_assertions))
+            .and_then(|point| point.strip_prefix("panic:"));
         assert!(failing != Some(guard.task), "failpoint in {}", guard.task);
         guard
     }

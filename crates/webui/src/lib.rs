@@ -1,9 +1,9 @@
 //! The web page of a cluster: the files that a browser gets.
 //!
-//! In: the path of a file below `/ui/`. Out: the [`File`], plain and compressed. `api` serves the
-//! files. The sources are in `web/`: HTML, CSS and JavaScript modules that a browser takes as they
-//! are, each with one job. Not here: data of a cluster, which the page reads from the API as its
-//! user, and a generated or foreign file.
+//! In: the path of a file below `/ui/`. Out: the [`File`], plain and compressed. `apiserver` serves
+//! the files. The sources are in `web/`: HTML, CSS and JavaScript modules that a browser takes as
+//! they are, each with one job. Not here: data of a cluster, which the page reads from the API as
+//! its user, and a generated or foreign file.
 
 use std::sync::LazyLock;
 

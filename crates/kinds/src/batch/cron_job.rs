@@ -3,15 +3,8 @@
 use k8s_openapi::api::batch::v1::{CronJob, CronJobStatus, Job};
 
 use super::{cron, cron::Zone, job};
-use crate::{
-    Kind,
-    core::pod::defaults,
-    meta::{field::Check, names},
-};
+use crate::{Kind, core::pod::defaults, meta::field::Check};
 
-/// Maximum length of a CronJob's name: its Jobs' names are 11 characters longer and must fit in a
-/// label (63).
-const NAME_MAX: usize = 52;
 const POLICIES: [&str; 3] = ["Allow", "Forbid", "Replace"];
 
 impl Kind for CronJob {
@@ -83,13 +76,4 @@ pub fn is_run_of(job: &Job, cron: &CronJob) -> bool {
     let mut own = Job { spec: cron.spec.job_template.spec.clone(), ..Job::default() };
     own.default_fields();
     own.spec == job.spec
-}
-
-/// Checks the name of a CronJob.
-pub(crate) fn name(value: &str) -> Vec<String> {
-    let mut messages = names::dns1123_subdomain(value);
-    if value.len() > NAME_MAX {
-        messages.push(format!("must be no more than {NAME_MAX} characters"));
-    }
-    messages
 }

@@ -270,3 +270,13 @@ pub(crate) fn cidr(value: &str) -> Messages {
     let text = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
     rule(holds, text).into_iter().collect()
 }
+
+/// The name of a CronJob: its Jobs' names are 11 characters longer and must fit in a label (63).
+pub(crate) fn cron_job(value: &str) -> Vec<String> {
+    const NAME_MAX: usize = 52;
+    let mut messages = dns1123_subdomain(value);
+    if value.len() > NAME_MAX {
+        messages.push(format!("must be no more than {NAME_MAX} characters"));
+    }
+    messages
+}

@@ -57,7 +57,6 @@ use smol_str::SmolStr;
 
 use super::{
     Commit, Freeze, GitSource, Kind, KindInfo, ServedAs, autoscaling,
-    batch::cron_job,
     codec::{decode, schema, typed},
     core::event,
     meta::names,
@@ -523,7 +522,7 @@ fn batch_group() -> Vec<KindInfo> {
         KindInfo::of::<CronJob>("cronjob", 4)
             .short(&["cj"])
             .workload()
-            .name_is(cron_job::name)
+            .name_is(names::cron_job)
             .table(&table::CRON_JOB, table::cron_job),
     ]
 }

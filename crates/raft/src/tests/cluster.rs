@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use super::{
-    super::{Config, Disk, ProposeError, RaftNode, RealDisk, Role, StateMachine, TcpDial},
+    super::{Config, ProposeError, RaftNode, Role, StateMachine, TcpDial},
     Ledger,
 };
 
@@ -419,31 +419,4 @@ async fn entries_from_before_a_restart_count_toward_the_snapshot_threshold() {
         assert!(Instant::now() < deadline, "no snapshot");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-}
-
-/// Prints the latency of one client beside that of the disk alone; asserts nothing.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sequential_proposals_against_raw_fsync() {
-    const ROUNDS: u32 = 300;
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), "127.0.0.1:0").await;
-    server.node.init_single().await.unwrap();
-    let entry = vec![b'x'; 256];
-    server.node.propose(entry.clone()).await.unwrap();
-    let started = Instant::now();
-    for _ in 0..ROUNDS {
-        server.node.propose(entry.clone()).await.unwrap();
-    }
-    let proposals = started.elapsed() / ROUNDS;
-    let path = dir.path().join("raw");
-    RealDisk.prepare(&path, 2 << 20).unwrap();
-    let file = std::fs::OpenOptions::new().write(true).open(path).unwrap();
-    let started = Instant::now();
-    for n in 0..ROUNDS {
-        RealDisk.write_at(&file, u64::from(n) * 296, &[b'x'; 296]).unwrap();
-        RealDisk.sync(&file).unwrap();
-    }
-    let raw = started.elapsed() / ROUNDS;
-    let ratio = proposals.as_secs_f64() / raw.as_secs_f64();
-    println!("one proposal {proposals:?}, one fdatasync {raw:?}, ratio {ratio:.2}");
 }

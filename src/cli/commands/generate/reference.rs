@@ -180,7 +180,8 @@ pub(crate) fn kinds() -> String {
     page += "\n## Kinds created by the cluster\n\nkubectl can list these. A commit that contains one is rejected.\n\n";
     page += &list(own);
     page += "\n## Kinds without a controller\n\nThe API stores these and returns a warning, so that clients and \
-         charts keep working. They have no effect, and a commit that contains one is rejected.\n\n";
+         charts keep working. They have no effect, and a commit that contains one is rejected. An agent creates PodCertificateRequests \
+         for the `podCertificate` volumes of its pods, and an external signer must answer them.\n\n";
     page += &list(inert);
     page += "\n## Fields without effect\n\nThese fields are stored but ignored, with a warning that names the field. \
          Every other field is either supported or rejected.\n";

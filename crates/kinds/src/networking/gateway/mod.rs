@@ -1,8 +1,9 @@
 //! The Gateway API: its kinds, which every cluster has, and their meaning for the nodes' proxy.
 //!
 //! Input: stored objects. Output: their fields ([`Gateway`], [`Route`], …), and the listeners to
-//! which each route is attached ([`Gateways`]). From them, `plan` writes the status of Gateways and
-//! routes, and `node` computes the routes for requests. Not here: handling requests.
+//! which each route is attached ([`Gateways`]). From them, `controllers` writes the status of
+//! Gateways and routes, and `ingress-core` computes the routes for requests. Not here: handling
+//! requests.
 
 mod address;
 mod attachment;
