@@ -62,6 +62,12 @@ impl JoinClient {
     async fn once(&self, address: &str, path: &str, body: Vec<u8>) -> Result<Answer, Error> {
         let unreachable = |e: HttpRequestError| match e {
             HttpRequestError::Malformed(_) => Error::InvalidInput(e.to_string()),
+            // The prefix under which rustls passes on the pinned verifier's own message.
+            HttpRequestError::Unreachable(ref why)
+                if let Some(why) = why.strip_prefix("unexpected error: ") =>
+            {
+                Error::InvalidInput(why.to_owned())
+            }
             HttpRequestError::Unreachable(_) | HttpRequestError::Unanswered(_) => {
                 Error::Unreachable { address: address.to_owned(), cause: e }
             }
