@@ -132,6 +132,8 @@ pub fn candidate(
     problems.extend(pruning.problems);
     let mut wanted = wanted(manifests, name, &commit, suspects, &scaled);
     wanted.retain(|desired| is_applied(view, desired));
+    // Further problems would tell a team about objects that it is not allowed to manage.
+    wanted.retain(|desired| source_policy::allows(name, source, desired.object.key()));
     storage::unbind(&mut wanted);
     let hooks = hook_selection::select(view, purpose, &mut wanted, &mut deletes);
     problems.extend(storage::scaled_away(view, &wanted, &trailers, &approved));
@@ -156,7 +158,9 @@ pub fn candidate(
     }
     let changed = wanted.iter().filter(|desired| differs(view, desired));
     warnings.extend(changed.filter_map(|desired| {
-        readable(desired).or_else(|| ingress_class::unknown(view, manifests, desired))
+        readable(desired)
+            .or_else(|| ingress_class::unknown(view, manifests, desired))
+            .or_else(|| crate::network_plugin::unneeded(desired))
     }));
     if problems.is_empty() {
         problems.extend(commit_policy::broken_rules(view, &kinds, &wanted, |d| differs(view, d)));

@@ -28,6 +28,7 @@ mod hook_selection;
 pub mod hopeless;
 mod ingress_class;
 pub mod intake;
+mod network_plugin;
 pub mod new_commits;
 pub mod notices;
 pub mod order;

@@ -123,6 +123,11 @@ pub(crate) fn violations(
     manifests.keys().filter_map(|key| problem(key, forbidden(name, spec, key)?)).collect()
 }
 
+/// Whether a source is allowed to contain an object.
+pub(crate) fn allows(name: &str, spec: &GitSourceSpec, key: &Key) -> bool {
+    name == MAIN_SOURCE || forbidden(name, spec, key).is_none()
+}
+
 /// Why a source is not allowed to contain an object.
 fn forbidden(name: &str, spec: &GitSourceSpec, key: &Key) -> Option<String> {
     let named = |all: &[String], text: &str| all.iter().any(|one| one == text);

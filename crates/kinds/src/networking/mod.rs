@@ -5,4 +5,5 @@ pub mod gateway;
 pub(crate) mod ingress;
 pub mod isolation;
 pub(crate) mod network_policy;
+pub mod plugin;
 pub(crate) mod service_cidr;

@@ -242,7 +242,7 @@ fn count(status: &mut DaemonSetStatus, object: &Object, places: &[Place<'_>]) {
 pub(crate) fn nodes(view: &View, template: &PodTemplateSpec) -> Vec<String> {
     let mut spec = template.spec.clone().unwrap_or_default();
     places::tolerate(&mut spec);
-    let nodes = view.agent_nodes();
+    let nodes = view.agent_nodes().filter(|_| kinds::networking::plugin::of(&spec).is_none());
     let takes = |(object, node): &(&Object, &Node)| {
         scheduler::eligibility(object, node, &spec) == scheduler::Eligibility::Runs
     };

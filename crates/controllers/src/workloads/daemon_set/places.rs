@@ -84,6 +84,7 @@ pub(super) fn places<'a>(
     let mut spec = set.spec.template.spec.clone().unwrap_or_default();
     tolerate(&mut spec);
     let mut places = Vec::new();
+    let is_plugin = kinds::networking::plugin::of(&spec).is_some();
     for (object, node) in view.agent_nodes() {
         let mut pods = by_node.remove(object.key().name.as_str()).unwrap_or_default();
         pods.sort_by_key(|pod| {
@@ -91,7 +92,7 @@ pub(super) fn places<'a>(
             let born = pod.object.meta().creation_timestamp.clone();
             (Reverse(bound), born, pod.object.key().clone())
         });
-        let is = eligibility(object, node, &spec);
+        let is = if is_plugin { Eligibility::Not } else { eligibility(object, node, &spec) };
         let (should_run, may_stay) = (is == Eligibility::Runs, is != Eligibility::Not);
         places.push(Place { node: &object.key().name, should_run, may_stay, pods });
     }
