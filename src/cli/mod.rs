@@ -9,15 +9,14 @@
 mod client;
 pub(crate) mod commands;
 pub(crate) mod daemon;
+mod directories;
 mod error;
+mod help;
 mod output;
 
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::process::ExitCode;
 
-use clap::{Args, CommandFactory, Parser, Subcommand, error::ErrorKind};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
 pub use error::{Error, Kind};
 pub use output::Format;
@@ -30,7 +29,7 @@ struct Cli {
     subcommand: Command,
 }
 
-/// The subcommands. Those that run a cluster (dev, server, agent, init, join) come first.
+/// The subcommands; `help` groups them by task.
 #[derive(Subcommand, Debug)]
 enum Command {
     Dev(commands::dev::Command),
@@ -66,6 +65,8 @@ enum Command {
     Vet(commands::vet::Command),
     Check(commands::check::Command),
     Receive(commands::receive::Command),
+    Version(commands::version::Command),
+    Completion(commands::completion::Command),
     Generate(commands::generate::Command),
     Sim(commands::sim::Command),
 }
@@ -73,9 +74,8 @@ enum Command {
 /// The options of all subcommands that query a cluster.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Common {
-    /// Cluster directory (endpoints.json and pki). Defaults to ~/.mainstay
-    #[arg(long, env = "MAINSTAY_DIR", global = true)]
-    dir: Option<PathBuf>,
+    #[command(flatten)]
+    access: client::access::Access,
     /// Output format
     #[arg(short, long, value_enum, default_value = "text")]
     output: Format,
@@ -83,7 +83,10 @@ pub(crate) struct Common {
 
 /// Parses the command line and runs the subcommand.
 pub fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match help::grouped(Cli::command())
+        .try_get_matches()
+        .and_then(|m| Cli::from_arg_matches(&m))
+    {
         Ok(cli) => cli,
         Err(error) => {
             let help = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
@@ -115,6 +118,7 @@ fn run(command: Command) -> Result<(), Error> {
         Command::Restore(command) => commands::backup::restore(&command),
         Command::Vet(command) => commands::vet::run(&command),
         Command::Generate(command) => commands::generate::run(&command, &Cli::command()),
+        Command::Completion(command) => commands::completion::run(&command, Cli::command()),
         Command::Sim(command) => commands::sim::run(&command),
         client_command => {
             let runtime = tokio::runtime::Builder::new_current_thread()
@@ -152,6 +156,7 @@ async fn run_client_command(command: Command) -> Result<(), Error> {
         Command::Check(command) => commands::check::run(&command).await,
         Command::Receive(command) => commands::receive::run(&command).await,
         Command::Token(command) => commands::token::run(&command).await,
+        Command::Version(command) => commands::version::run(&command).await,
         Command::Keys(command) => commands::keys::run(&command).await,
         Command::Backup(command) => commands::backup::run(&command).await,
         Command::Dev(_)
@@ -162,20 +167,10 @@ async fn run_client_command(command: Command) -> Result<(), Error> {
         | Command::Kubeconfig(_)
         | Command::Restore(_)
         | Command::Vet(_)
+        | Command::Completion(_)
         | Command::Generate(_)
         | Command::Sim(_) => Ok(()),
     }
-}
-
-/// The absolute path of the cluster directory that a subcommand uses.
-fn cluster_dir(dir: Option<&Path>) -> Result<PathBuf, Error> {
-    let dir = match dir {
-        Some(dir) => dir.to_owned(),
-        None => std::env::home_dir().map(|home| home.join(".mainstay")).ok_or_else(|| {
-            Error::yours("cannot determine the home directory; specify a directory with --dir")
-        })?,
-    };
-    std::path::absolute(&dir).map_err(|e| Error::yours(format!("{}: {e}", dir.display())))
 }
 
 #[cfg(test)]

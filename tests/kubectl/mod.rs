@@ -13,6 +13,7 @@ mod everyday;
 mod finalizers;
 mod freezes;
 mod identity;
+mod kubeconfig_user;
 mod kustomizations;
 mod notices;
 mod operators;

@@ -104,11 +104,17 @@ fn team_source_syncs_its_repository_into_its_namespace_only() {
     team.pushes("one.yaml", &map("one", "team", "third"));
     team.is("one", "third");
 
-    // A write through the API would have to become a commit in the team's repository, and is
-    // rejected.
-    let patch = ["patch", "cm", "one", "-n", "team", "-p", "{\"data\":{\"a\":\"mine\"}}"];
-    let refused = team.world.kubectl(0, "kubectl", &patch).unwrap_err();
-    assert!(refused.contains("is managed by source team; edit one.yaml:1"), "{refused}");
+    // A write through the API becomes a commit in the team's repository, through any server.
+    let main = team.world.git(&["rev-parse", "HEAD"]);
+    for (at, value) in ["mine", "yours", "third"].into_iter().enumerate() {
+        let patch = format!("{{\"data\":{{\"a\":\"{value}\"}}}}");
+        team.world
+            .kubectl(at, "kubectl", &["patch", "cm", "one", "-n", "team", "-p", &patch])
+            .unwrap();
+        assert_eq!(team.git(&["show", "main:one.yaml"]), map("one", "team", value).trim());
+    }
+    assert_eq!(team.world.git(&["rev-parse", "HEAD"]), main);
+    team.pulls();
 
     // The next leader continues, and the main source does not delete the team's objects.
     let leader = team.world.leader();

@@ -102,6 +102,8 @@ fn command_line(verb: &[&str], lines: &mut Lines) {
     for line in section(&help, "Arguments").into_iter().chain(section(&help, "Options")) {
         let form = line.split("  ").next().unwrap_or_default();
         lines.insert(format!("{name} {form}"));
+        // An optional argument can still be given.
+        lines.insert(format!("{name} {}", form.replace('[', "<").replace(']', ">")));
         if let Some(default) = bracket(&line, "default") {
             lines.insert(format!("{name} {form} is {default}"));
         }
@@ -109,7 +111,8 @@ fn command_line(verb: &[&str], lines: &mut Lines) {
             lines.insert(format!("{name} {form} takes {value}"));
         }
     }
-    for line in section(&help, "Commands") {
+    let groups = help.lines().filter(|line| line.ends_with("Commands:"));
+    for line in groups.flat_map(|title| section(&help, title.trim_end_matches(':'))) {
         let inner = line.split_whitespace().next().unwrap_or_default();
         if inner != "help" {
             command_line(&[verb, &[inner]].concat(), lines);

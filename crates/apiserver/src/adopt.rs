@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, Pod, Secret, Servi
 use model::{Key, LOCAL_DRIVER, Object, Seal};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use state::{MAIN_SOURCE, View};
+use state::View;
 
 use super::{
     Api, CommitFailure, Failure, Peer, WriteRequest,
@@ -90,13 +90,6 @@ async fn adopt(
 fn obstacle(view: &View, object: &Object) -> Option<String> {
     let key = object.key();
     let origin = view.origin(key);
-    if let Some(origin) = origin.filter(|origin| origin.source != MAIN_SOURCE) {
-        return Some(format!(
-            "it is managed by source {}, at {}",
-            origin.source,
-            origin.location()
-        ));
-    }
     if object.is_terminating() {
         return Some("it is being deleted".to_owned());
     }

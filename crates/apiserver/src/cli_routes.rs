@@ -16,9 +16,9 @@ use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 use kinds::KindInfo;
 use model::{CommitId, CommitName, Key, NodeName, Object};
 use report::{
-    BranchLine, ClaimLine, ClusterStatus, CommitLine, EventLine, LogFacts, NodeReport, ObjectFile,
-    Overview, PlanReport, RebalanceReport, SecurityLine, Target, TreeReport, WaitOutcome,
-    WaitReport, WhyStep,
+    BranchLine, ClaimLine, ClusterStatus, CommitLine, EventLine, NamespaceReports, NodeReport,
+    ObjectFile, Overview, PlanReport, RebalanceReport, SecurityLine, Target, TreeReport,
+    WaitOutcome, WaitReport, WhyStep,
 };
 use serde::{Deserialize, Serialize};
 use state::{MAIN_SOURCE, View};
@@ -83,21 +83,33 @@ pub(super) fn routes() -> Router<Api> {
         .layer(middleware::from_fn(gzip::verbs))
 }
 
-/// The status of the cluster; with a namespace, only the state of the newest commit and the faults
-/// in that namespace.
-async fn status(State(api): State<Api>, Query(query): Query<ListQuery>) -> Json<ClusterStatus> {
-    if let Some(namespace) = query.namespace {
-        let whole = report::status(&api.view(), LogFacts::default()).at(api.backend.now());
-        let ClusterStatus { commit, state, mut unhealthy, revision, .. } = whole;
-        unhealthy.retain(|line| line.namespace == namespace);
-        return Json(ClusterStatus { commit, state, unhealthy, revision, ..Default::default() });
+/// The reports about a namespace, with the sources that the user is allowed to see.
+fn reports<'a>(view: &'a View, user: &User, namespace: &'a str) -> NamespaceReports<'a> {
+    NamespaceReports::new(view, namespace, |source| authz::can_see_source(view, user, source))
+}
+
+/// The status of the cluster or of one namespace.
+async fn status(
+    State(api): State<Api>,
+    Extension(user): Extension<User>,
+    Query(query): Query<ListQuery>,
+) -> Json<ClusterStatus> {
+    if let Some(namespace) = &query.namespace {
+        return Json(reports(&api.view(), &user, namespace).status().at(api.backend.now()));
     }
     let log = api.backend.servers().await;
     Json(report::status(&api.view(), log).at(api.backend.now()))
 }
 
 /// The data for the overview page of the web UI.
-async fn overview(State(api): State<Api>) -> Json<Overview> {
+async fn overview(
+    State(api): State<Api>,
+    Extension(user): Extension<User>,
+    Query(query): Query<ListQuery>,
+) -> Json<Overview> {
+    if let Some(namespace) = &query.namespace {
+        return Json(reports(&api.view(), &user, namespace).overview().at(api.backend.now()));
+    }
     let log = api.backend.servers().await;
     Json(report::overview(&api.view(), log).at(api.backend.now()))
 }
@@ -128,6 +140,8 @@ async fn recipients(State(api): State<Api>) -> Json<Vec<String>> {
 struct CommitsQuery {
     #[serde(default = "main_source")]
     source: String,
+    /// Limits a report about the main source to this namespace.
+    namespace: Option<String>,
 }
 
 fn main_source() -> String {
@@ -136,9 +150,13 @@ fn main_source() -> String {
 
 async fn commits(
     State(api): State<Api>,
+    Extension(user): Extension<User>,
     Query(query): Query<CommitsQuery>,
 ) -> Result<Json<Vec<CommitLine>>, Failure> {
     is_followed(&api.view(), &query.source)?;
+    if let Some(namespace) = query.namespace.filter(|_| query.source == MAIN_SOURCE) {
+        return Ok(Json(reports(&api.view(), &user, &namespace).main_history()));
+    }
     Ok(Json(report::history(&api.view(), &query.source)))
 }
 
@@ -179,6 +197,8 @@ struct WaitQuery {
     /// Whether to consider only the commit's rollout.
     #[serde(default)]
     rollout: bool,
+    /// Limits a report about the main source to this namespace.
+    namespace: Option<String>,
 }
 
 async fn wait(
@@ -188,13 +208,20 @@ async fn wait(
 ) -> Result<Json<WaitReport>, Failure> {
     let commit = CommitName::new(&query.source, &full_id(&commit)?);
     is_followed(&api.view(), &query.source)?;
-    let report = if query.rollout { report::wait_on_rollout } else { report::wait_on };
+    let namespace = query.namespace.as_deref().filter(|_| commit.is_main());
+    let report = |view: &View, carrier: Option<&CommitName>| match namespace {
+        Some(name) => {
+            NamespaceReports::new(view, name, |_| false).wait_on_main(&commit.id, carrier)
+        }
+        None if query.rollout => report::wait_on_rollout(view, &commit, carrier),
+        None => report::wait_on(view, &commit, carrier),
+    };
     let mut last = WaitReport::default();
     let waiting = async {
         let mut views = api.backend.views();
         loop {
             let view = views.borrow_and_update().clone();
-            last = report(&view, &commit, admitted_with(&api, &view, &commit).await.as_ref());
+            last = report(&view, admitted_with(&api, &view, &commit).await.as_ref());
             if last.outcome != WaitOutcome::Pending || views.changed().await.is_err() {
                 return;
             }
@@ -206,7 +233,7 @@ async fn wait(
     let over = tokio::time::timeout(limit, waiting).await.is_err();
     tracing::debug!(%commit, over, outcome = ?last.outcome, "wait answered");
     if last.commit.is_empty() {
-        last = report(&api.view(), &commit, None);
+        last = report(&api.view(), None);
     }
     // A smoke test may follow at once.
     if last.outcome == WaitOutcome::Healthy && !limit.is_zero() {
@@ -237,6 +264,8 @@ async fn admitted_with(api: &Api, view: &View, commit: &CommitName) -> Option<Co
 
 #[derive(Deserialize)]
 struct PlanQuery {
+    #[serde(default = "main_source")]
+    source: String,
     revision: String,
     #[serde(default)]
     merged: bool,
@@ -246,7 +275,8 @@ async fn plan(
     State(api): State<Api>,
     Query(query): Query<PlanQuery>,
 ) -> Result<Json<PlanReport>, Failure> {
-    api.backend.plan(query.revision, query.merged).await.map(Json)
+    is_followed(&api.view(), &query.source)?;
+    api.backend.plan(query.source, query.revision, query.merged).await.map(Json)
 }
 
 /// The changes of a commit relative to its parent.
@@ -255,11 +285,8 @@ async fn difference(
     Path(commit): Path<String>,
     Query(query): Query<CommitsQuery>,
 ) -> Result<Json<PlanReport>, Failure> {
-    if query.source != MAIN_SOURCE {
-        let text = "only commits of the main source can be compared";
-        return Err(Failure::not_found(text));
-    }
-    api.backend.difference(full_id(&commit)?).await.map(Json)
+    is_followed(&api.view(), &query.source)?;
+    api.backend.difference(CommitName::new(&query.source, &full_id(&commit)?)).await.map(Json)
 }
 
 async fn branches(State(api): State<Api>) -> Result<Json<Vec<BranchLine>>, Failure> {
@@ -296,6 +323,8 @@ fn full_id(text: &str) -> Result<CommitId, Failure> {
 
 #[derive(Deserialize)]
 struct DiffQuery {
+    #[serde(default = "main_source")]
+    source: String,
     old: Option<String>,
     new: String,
     #[serde(default)]
@@ -308,7 +337,8 @@ async fn diff(
     pack: Bytes,
 ) -> Result<Json<PlanReport>, Failure> {
     let old = query.old.as_deref().map(full_id).transpose()?;
-    api.backend.compare(old, full_id(&query.new)?, pack, query.merged).await.map(Json)
+    is_followed(&api.view(), &query.source)?;
+    api.backend.compare(query.source, old, full_id(&query.new)?, pack, query.merged).await.map(Json)
 }
 
 #[derive(Deserialize)]
@@ -322,7 +352,7 @@ struct RollbackQuery {
 /// `POST` rolls back; `GET` shows what that would do.
 async fn rollback(
     State(api): State<Api>,
-    Extension(peer): Extension<Peer>,
+    Extension(user): Extension<User>,
     method: Method,
     Query(RollbackQuery { source, failed, revision, head }): Query<RollbackQuery>,
 ) -> Result<Json<RollbackReport>, Failure> {
@@ -331,8 +361,35 @@ async fn rollback(
     if failed.is_some() && revision.is_some() {
         return Err(Failure::bad_request("set either `failed` or `revision`, not both"));
     }
-    let request = RollbackRequest { source, failed, revision, head, dry_run, user: peer.user };
+    let mut request =
+        RollbackRequest { source, failed, revision, head, dry_run, user: user.name.clone() };
+    if !dry_run && !authz::can_roll_back_all(&api.view(), &user) {
+        let preview = RollbackRequest { dry_run: true, ..request.clone() };
+        let preview = api.backend.rollback(preview).await?;
+        may_roll_back(&api.view(), &user, &preview)?;
+        if preview.nothing_to_do.is_some() {
+            return Ok(Json(preview));
+        }
+        // Only what was checked is carried out.
+        request.revision = request.revision.and(preview.target);
+        request.head.get_or_insert(preview.commit);
+    }
     api.backend.rollback(request).await.map(Json)
+}
+
+/// Denies a team's rollback to a commit that never ran, which could bypass the review of its
+/// branch, and one with a change that the user could not make with kubectl.
+fn may_roll_back(view: &View, user: &User, preview: &RollbackReport) -> Result<(), Failure> {
+    if let Some(target) = preview.target.as_deref().and_then(CommitId::parse) {
+        let known = view.commit_of(preview.source.as_deref().unwrap_or(MAIN_SOURCE), &target);
+        if known.is_none_or(|commit| commit.status.timings.admitted_at.is_none()) {
+            return Err(Failure::forbidden(format!(
+                "{} was never applied: choose a commit from `mainstay history`",
+                target.short()
+            )));
+        }
+    }
+    preview.plan.iter().try_for_each(|plan| authz::may_apply(view, user, plan))
 }
 
 #[derive(Deserialize)]
@@ -374,8 +431,16 @@ async fn approve(
     Ok(Json(RollbackReport { commit, source: Some(query.source), ..RollbackReport::default() }))
 }
 
-async fn tree(State(api): State<Api>) -> Json<TreeReport> {
-    Json(report::tree(&api.view()))
+async fn tree(
+    State(api): State<Api>,
+    Extension(user): Extension<User>,
+    Query(query): Query<ListQuery>,
+) -> Json<TreeReport> {
+    let view = api.view();
+    Json(match &query.namespace {
+        Some(namespace) => reports(&view, &user, namespace).tree(),
+        None => report::tree(&view),
+    })
 }
 
 pub(super) fn default_namespace() -> String {

@@ -43,6 +43,18 @@ async fn team_can_use_cli_routes_only_in_its_own_namespace() {
         ("status", 403),
         ("status?namespace=bank", 403),
         ("status?namespace=shop&namespace=bank", 400),
+        ("overview?namespace=shop", 200),
+        ("tree?namespace=shop", 200),
+        ("events?namespace=shop", 200),
+        ("events?namespace=", 403),
+        ("objects?namespace=bank", 403),
+        ("commits?namespace=shop", 200),
+        ("commits?namespace=shop&%73ource=bank", 403),
+        ("commits?namespace=shop&source=&source=bank", 400),
+        ("plan?namespace=shop&revision=main", 403),
+        ("rollback?namespace=shop", 403),
+        ("branches?namespace=shop", 403),
+        ("volumes?namespace=shop", 403),
         ("logs?namespace=shop&object=web-1-0", 403),
         ("why?namespace=shop&object=deploy/web", 200),
         ("why?namespace=shop&object=deploy/web&to=deploy/web", 200),
@@ -63,5 +75,9 @@ async fn the_status_of_a_namespace_shows_nothing_of_others() {
     assert_eq!(status["unhealthy"][0]["name"], "idle");
     for hidden in ["bank", "n1", r#""term":3"#] {
         assert!(!status.to_string().contains(hidden), "{hidden}: {status}");
+    }
+    for route in ["overview", "tree", "events", "objects", "commits"] {
+        let (_, report) = get(&format!("{route}?namespace=shop")).await;
+        assert!(!report.to_string().contains("bank"), "{route}: {report}");
     }
 }

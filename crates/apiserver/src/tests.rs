@@ -280,7 +280,12 @@ impl crate::GitOpsBackend for Fake {
         async { false }.boxed()
     }
 
-    fn plan(&self, revision: String, _: bool) -> BoxFuture<'_, Result<PlanReport, Failure>> {
+    fn plan(
+        &self,
+        _: String,
+        revision: String,
+        _: bool,
+    ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
         async move {
             assert_ne!(revision, "panic", "this test panics");
             if revision == "stuck" {
@@ -308,6 +313,7 @@ impl crate::GitOpsBackend for Fake {
 
     fn compare(
         &self,
+        _: String,
         old: Option<CommitId>,
         new: CommitId,
         pack: Bytes,

@@ -7,7 +7,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use apiserver::{CommitFailure, Failure, Peer, RollbackRequest, cli_routes::RollbackReport};
+use apiserver::{
+    CommitFailure, Draft, Failure, Peer, RollbackRequest, WriteRequest, cli_routes::RollbackReport,
+};
 use delivery::{intake::update_source_status, source_policy};
 use git::{Auth, Mirror, PrivateKey, Reference, Remote};
 use k8s_openapi::api::core::v1::Secret;
@@ -91,19 +93,59 @@ impl Sources {
         let Some(name) = request.source.clone().filter(|name| name != MAIN_SOURCE) else {
             return main.rollback(request).await;
         };
-        let runner = self.runner(&name).ok_or_else(|| CommitFailure::not_now(not_synced(&name)))?;
-        let is_by_unit = runner.top().spec.is_by_unit() && runner.top().name == name;
-        let sync = runner.importer(&name).filter(|_| !is_by_unit).ok_or_else(|| {
-            CommitFailure::Forbidden(format!(
-                "source {name} is synced by unit: name the unit that `kubectl get gitsources` lists"
-            ))
-        })?;
-        if runner.top().spec.suspend {
-            return Err(CommitFailure::Forbidden(format!(
-                "source {name} is suspended: resume it first"
-            )));
+        self.writable(&name)?.1.rollback(request).await
+    }
+
+    /// Commits a write in the source that manages its object, or else in `main`. Leader only.
+    pub async fn commit(
+        &self,
+        main: &SourceSync,
+        request: WriteRequest,
+    ) -> Result<CommitId, CommitFailure> {
+        let Some(name) = self.other_source_of(&request.key) else {
+            return main.commit(request).await;
+        };
+        match self.writable(&name)? {
+            (SourceRunner::Whole(_), sync) => sync.commit(request).await,
+            (SourceRunner::Units(units), unit) => units.commit(&unit, request).await,
         }
-        sync.rollback(request).await
+    }
+
+    /// As [`commit`](Self::commit), but only computes the changes to the files.
+    pub async fn draft(
+        &self,
+        main: &SourceSync,
+        request: WriteRequest,
+    ) -> Result<Draft, CommitFailure> {
+        match self.other_source_of(&request.key) {
+            Some(name) => self.writable(&name)?.1.draft(request).await,
+            None => main.draft(request).await,
+        }
+    }
+
+    /// The sync handle of a source or unit, including `main`.
+    pub fn sync_of(&self, main: &Arc<SourceSync>, name: &str) -> Result<Arc<SourceSync>, Failure> {
+        if name == MAIN_SOURCE {
+            return Ok(main.clone());
+        }
+        let runner = self.runner(name).ok_or_else(|| Failure::unavailable(not_synced(name)))?;
+        unit_or_whole(&runner, name).map_err(Failure::bad_request)
+    }
+
+    fn other_source_of(&self, key: &Key) -> Option<String> {
+        let source = self.store.view().origin(key)?.source.to_string();
+        (source != MAIN_SOURCE).then_some(source)
+    }
+
+    /// The loops and the sync handle of a source or unit that accepts commits now.
+    fn writable(&self, name: &str) -> Result<(SourceRunner, Arc<SourceSync>), CommitFailure> {
+        let runner = self.runner(name).ok_or_else(|| CommitFailure::not_now(not_synced(name)))?;
+        let sync = unit_or_whole(&runner, name).map_err(CommitFailure::Forbidden)?;
+        if runner.top().spec.suspend {
+            let why = format!("source {name} is suspended: resume it first");
+            return Err(CommitFailure::Forbidden(why));
+        }
+        Ok((runner, sync))
     }
 
     /// Approves the latest commit of a source or unit.
@@ -319,6 +361,16 @@ impl Sources {
             tracing::warn!(event = "source status not written", source = name, %error);
         }
     }
+}
+
+/// The sync handle of a unit, or of a source that is synced as a whole.
+fn unit_or_whole(runner: &SourceRunner, name: &str) -> Result<Arc<SourceSync>, String> {
+    let is_by_unit = runner.top().spec.is_by_unit() && runner.top().name == name;
+    runner.importer(name).filter(|_| !is_by_unit).ok_or_else(|| {
+        format!(
+            "source {name} is synced by unit: name the unit that `kubectl get gitsources` lists"
+        )
+    })
 }
 
 fn not_synced(name: &str) -> String {

@@ -157,7 +157,8 @@ impl UnitSync {
         self.sync_locked().await
     }
 
-    async fn sync_locked(&self) -> Result<CommitId, Error> {
+    /// As [`sync`](Self::sync), for a caller that holds the commit lock of the source.
+    pub(crate) async fn sync_locked(&self) -> Result<CommitId, Error> {
         let tip = self.top.fetch().await?.tip;
         self.lock().fetched = Some(tip.clone());
         self.sync_tip(&tip).await?;

@@ -44,4 +44,4 @@ pub use push::Pusher;
 pub use repair::{RepairWork, Repairer};
 pub use session::{Reply, Session, SessionWork, greeting, replaced_pods, reply, welcome};
 pub use units::{DueUnit, UnitFiles, UnitsRound, UnitsWork, concerns};
-pub use write::{PushEnd, WriteKind, WriteWork, Writer, is_unreachable};
+pub use write::{PushEnd, WriteKind, WriteWork, Writer, is_unreachable, unit_obstacle};

@@ -7,7 +7,7 @@
 //! (docs/adr/0075-unpushed-commits.md).
 
 use delivery::{freeze, unpushed};
-use kinds::{Commit, CommitState, GitSource};
+use kinds::{CommitState, GitSource};
 use model::{CommitFailure, CommitId, Problem};
 use state::{MAIN_SOURCE, View};
 
@@ -65,6 +65,7 @@ pub enum PushEnd {
 /// writers.
 #[derive(Clone, Debug)]
 pub struct Writer {
+    source: String,
     kind: WriteKind,
     /// The tip of the branch at the last fetch.
     tip: Option<CommitId>,
@@ -86,19 +87,25 @@ enum Step {
 
 impl Writer {
     /// For the writes of one commit. `tip` is that of the last fetch.
-    pub fn new(tip: Option<CommitId>, kind: WriteKind) -> Self {
-        Self { kind, tip, pushes: 0, step: Step::Begin }
+    pub fn new(source: &str, tip: Option<CommitId>, kind: WriteKind) -> Self {
+        Self { source: source.to_owned(), kind, tip, pushes: 0, step: Step::Begin }
     }
 
     /// The next work, or the error for the writers.
     pub fn next(&mut self, view: &View) -> Result<WriteWork, CommitFailure> {
+        let source = self.source.clone();
+        let source = source.as_str();
         match self.step.clone() {
-            Step::Begin if view.head().is_none() => Ok(WriteWork::Fetch),
-            Step::Begin if self.kind == WriteKind::Operation && is_behind(view) => {
+            Step::Begin if view.head_of(source).is_none() => Ok(WriteWork::Fetch),
+            // The credentials of other sources may be read-only; their loops push afterwards.
+            Step::Begin
+                if self.kind == WriteKind::Operation
+                    && (source != MAIN_SOURCE || is_behind(view)) =>
+            {
                 self.base(view).map(WriteWork::Apply)
             }
             // Most writes find the branch as it was, and need no fetch.
-            Step::Begin if held_rollback(view).is_none() => {
+            Step::Begin if held_rollback(view, source).is_none() => {
                 Ok(WriteWork::Push(Some(self.base(view)?)))
             }
             Step::Begin => Ok(WriteWork::Fetch),
@@ -110,9 +117,12 @@ impl Writer {
             Step::Push => {
                 let Some(tip) = &self.tip else { return Ok(WriteWork::Push(None)) };
                 let base = self.base(view)?;
-                let is_on_tip =
-                    *tip == base || unpushed::base(view, MAIN_SOURCE).as_ref() == Some(tip);
-                match if is_on_tip { held_rollback(view) } else { Some(obstacle(view, tip)) } {
+                let is_on_tip = *tip == base || unpushed::base(view, source).as_ref() == Some(tip);
+                match if is_on_tip {
+                    held_rollback(view, source)
+                } else {
+                    Some(obstacle(view, source, tip))
+                } {
                     None => Ok(WriteWork::Push(Some(base))),
                     Some(_) if self.kind == WriteKind::Operation => Ok(WriteWork::Apply(base)),
                     Some(failure) => Err(failure),
@@ -122,7 +132,7 @@ impl Writer {
                 self.step = Step::Judge(commit.clone());
                 Ok(WriteWork::Admit(commit))
             }
-            Step::Judge(commit) => after_sync(view, commit),
+            Step::Judge(commit) => after_sync(view, source, commit),
             Step::Keep => self.base(view).map(WriteWork::Answer),
         }
     }
@@ -156,11 +166,38 @@ impl Writer {
     /// The commit that the writes change: the applied one. While a freeze blocks the latest commit,
     /// a write to a Freeze changes the latest one, so that it can lift the freeze.
     pub fn base(&self, view: &View) -> Result<CommitId, CommitFailure> {
-        let head = view.head().ok_or_else(|| CommitFailure::not_now(NOTHING_YET))?;
-        let held =
-            self.tip.as_ref().filter(|tip| self.kind == WriteKind::Freeze && is_held(view, tip));
+        let head = view.head_of(&self.source).ok_or_else(|| CommitFailure::not_now(NOTHING_YET))?;
+        let held = self
+            .tip
+            .as_ref()
+            .filter(|tip| self.kind == WriteKind::Freeze && is_held(view, &self.source, tip));
         Ok(held.unwrap_or(&head.commit).clone())
     }
+}
+
+/// Why a change cannot be made on `tip` for a unit, whose applied commit may be an earlier one with
+/// the same files.
+pub fn unit_obstacle(view: &View, unit: &str, tip: &CommitId) -> Option<CommitFailure> {
+    let Some(source) = view.get::<GitSource>("", unit) else { return Some(CommitFailure::Gone) };
+    let whole = source.parent().and_then(|name| view.get::<GitSource>("", name));
+    if whole.and_then(|whole| whole.status.admitted_commit.as_deref()) != Some(tip.as_str()) {
+        return Some(not_applied(source.parent().unwrap_or(unit), tip));
+    }
+    if unpushed::of(view, unit).is_some() {
+        let why =
+            format!("source {unit} has commits that are not pushed yet; see `mainstay status`");
+        return held_rollback(view, unit).or_else(|| Some(CommitFailure::not_now(why)));
+    }
+    let latest = source.status.observed_commit.as_deref().and_then(CommitId::parse)?;
+    let is_refused = source.status.refused_commit.is_some();
+    (is_refused || is_held(view, unit, &latest)).then(|| obstacle(view, unit, &latest))
+}
+
+fn not_applied(source: &str, tip: &CommitId) -> CommitFailure {
+    CommitFailure::Forbidden(format!(
+        "the latest commit of source {source} ({}) is not applied; `mainstay status` shows why",
+        tip.short()
+    ))
 }
 
 /// Whether the last fetch from the main source got no response.
@@ -176,8 +213,8 @@ fn is_behind(view: &View) -> bool {
 }
 
 /// The failure for a write on top of a rollback that must not be pushed.
-fn held_rollback(view: &View) -> Option<CommitFailure> {
-    let commits = &unpushed::of(view, MAIN_SOURCE)?.commits;
+fn held_rollback(view: &View, source: &str) -> Option<CommitFailure> {
+    let commits = &unpushed::of(view, source)?.commits;
     let why = commits.iter().find_map(|commit| commit.held.as_ref())?;
     Some(CommitFailure::Forbidden(format!(
         "the cluster has applied a rollback that is not on the branch ({why}); push a fix, or push the rollback \
@@ -186,15 +223,15 @@ fn held_rollback(view: &View) -> Option<CommitFailure> {
 }
 
 /// The next task after a pushed commit was synced.
-fn after_sync(view: &View, commit: CommitId) -> Result<WriteWork, CommitFailure> {
-    let is_head = view.head().is_some_and(|head| head.commit == commit);
+fn after_sync(view: &View, source: &str, commit: CommitId) -> Result<WriteWork, CommitFailure> {
+    let is_head = view.head_of(source).is_some_and(|head| head.commit == commit);
     if is_head
-        || unpushed::base(view, MAIN_SOURCE).as_ref() == Some(&commit)
-        || is_held(view, &commit)
+        || unpushed::base(view, source).as_ref() == Some(&commit)
+        || is_held(view, source, &commit)
     {
         return Ok(WriteWork::Answer(commit));
     }
-    let problems = problems(view, &commit);
+    let problems = problems(view, source, &commit);
     if !problems.is_empty() {
         return Err(CommitFailure::Refused(problems));
     }
@@ -203,9 +240,13 @@ fn after_sync(view: &View, commit: CommitId) -> Result<WriteWork, CommitFailure>
 }
 
 /// The failure for a tip that is rejected or blocked: a commit on top of it would be too.
-fn obstacle(view: &View, tip: &CommitId) -> CommitFailure {
-    let hold = view.get::<Commit>("", tip.as_str()).and_then(|known| known.status.hold.as_ref());
-    if let Some(hold) = hold.filter(|_| is_held(view, tip)) {
+fn obstacle(view: &View, source: &str, tip: &CommitId) -> CommitFailure {
+    let known = view.commit_of(source, tip);
+    if known.is_none() && source != MAIN_SOURCE {
+        return not_applied(source, tip);
+    }
+    let hold = known.and_then(|known| known.status.hold.as_ref());
+    if let Some(hold) = hold.filter(|_| is_held(view, source, tip)) {
         let why = format!("the latest commit ({}) is {}", tip.short(), freeze::hold_message(hold));
         return CommitFailure::Forbidden(why);
     }
@@ -214,15 +255,15 @@ fn obstacle(view: &View, tip: &CommitId) -> CommitFailure {
         tip.short()
     );
     let first = Problem { message, ..Problem::default() };
-    CommitFailure::Refused([vec![first], problems(view, tip)].concat())
+    CommitFailure::Refused([vec![first], problems(view, source, tip)].concat())
 }
 
-fn problems(view: &View, commit: &CommitId) -> Vec<Problem> {
-    let known = view.get::<Commit>("", commit.as_str());
+fn problems(view: &View, source: &str, commit: &CommitId) -> Vec<Problem> {
+    let known = view.commit_of(source, commit);
     known.map(|known| known.status.problems.clone()).unwrap_or_default()
 }
 
-fn is_held(view: &View, commit: &CommitId) -> bool {
-    let known = view.get::<Commit>("", commit.as_str());
+fn is_held(view: &View, source: &str, commit: &CommitId) -> bool {
+    let known = view.commit_of(source, commit);
     known.is_some_and(|known| known.status.state == CommitState::Held)
 }

@@ -139,10 +139,35 @@ pub struct ClusterStatus {
     /// The freezes that block commits, or would block the next commit, sorted by end time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub freezes: Vec<FreezeSummary>,
+    /// In the status of a namespace: the commits of its source, if it has exactly one of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_source: Option<OwnSource>,
     /// The revision of the View that the status was made from.
     pub revision: u64,
     /// The state of the Raft log and its servers.
     pub log: LogFacts,
+}
+
+/// The commits of a namespace's own source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct OwnSource {
+    /// The name of the GitSource.
+    pub name: String,
+    /// The full ID of the latest commit, even if it was rejected.
+    pub commit: Option<String>,
+    /// The state of the latest commit.
+    pub state: Option<CommitState>,
+    /// The reason for the state, in one word.
+    pub reason: String,
+    /// The reason for the state, in one sentence.
+    pub message: String,
+    /// All problems for which the commit was rejected.
+    pub problems: Vec<Problem>,
+    /// Warnings for the commit's author.
+    pub warnings: Vec<Problem>,
+    /// The applied commit.
+    pub running: Option<CommitSummary>,
 }
 
 /// A summary of one commit.
@@ -265,6 +290,14 @@ pub struct ConditionSummary {
 }
 
 impl ClusterStatus {
+    /// The status with the commits of the namespace's own source in place of those of `main`.
+    #[must_use]
+    pub fn of_own_source(self) -> Self {
+        let Some(own) = self.own_source.clone() else { return self };
+        let OwnSource { commit, state, reason, message, problems, warnings, running, .. } = own;
+        Self { commit, state, reason, message, problems, warnings, running, ..self }
+    }
+
     /// The status at the given time: omits expired freezes and workloads that are only starting,
     /// and adds the seconds until pods are evicted.
     #[must_use]
@@ -295,10 +328,12 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
         reason: status.reason,
         message: status.message,
         problems: status.problems,
-        warnings: [super::rollbacks::warnings(view, &status.warnings), status.warnings].concat(),
+        warnings: [super::rollbacks::warnings(view, &status.warnings, None), status.warnings]
+            .concat(),
         running: running(view).map(summary),
         unhealthy: unhealthy(view, |_| true),
-        counts: counts(view),
+        counts: counts(view, |_| true),
+        own_source: None,
         nodes: view.agent_nodes().map(|(_, node)| node_summary(view, node)).collect(),
         sources: view.list::<GitSource>(None).map(|(_, source)| source_summary(source)).collect(),
         freezes: freezes(view),
@@ -358,9 +393,9 @@ pub(super) fn is_not_run(commit: &Commit) -> bool {
     waits || commit.status.failure.is_some()
 }
 
-fn summary(commit: &Commit) -> CommitSummary {
+pub(super) fn summary(commit: &Commit) -> CommitSummary {
     CommitSummary {
-        commit: commit.metadata.name.clone().unwrap_or_default(),
+        commit: id_of(commit).unwrap_or_default(),
         state: commit.status.state,
         subject: commit.spec.subject.clone(),
         author: commit.spec.author.clone(),
@@ -368,19 +403,27 @@ fn summary(commit: &Commit) -> CommitSummary {
     }
 }
 
+/// The full ID of a commit, without the name of its source.
+pub(super) fn id_of(commit: &Commit) -> Option<String> {
+    Some(model::CommitName::parse(commit.metadata.name.as_deref()?)?.id.to_string())
+}
+
 /// A time in milliseconds as RFC 3339.
 pub(super) fn moment(at: i64) -> String {
     Timestamp(at).to_string()
 }
 
-fn counts(view: &View) -> BTreeMap<String, KindCount> {
+pub(super) fn counts(
+    view: &View,
+    includes: impl Fn(&Object) -> bool,
+) -> BTreeMap<String, KindCount> {
     let mut counts = BTreeMap::<String, KindCount>::new();
     let owned = view.origins().filter_map(|(key, _)| view.object(key));
     let pods = view.list::<Pod>(None).map(|(object, _)| object);
     let is_counted = |o: &&Object| view.origin(o.key()).is_none() && !kinds::is_part_pod(o);
     let pods = pods.filter(is_counted);
     let nodes = view.agent_nodes().map(|(object, _)| object);
-    for object in owned.chain(pods).chain(nodes) {
+    for object in owned.chain(pods).chain(nodes).filter(|object| includes(object)) {
         let entry = counts.entry(object.key().kind.kind.to_string()).or_default();
         entry.desired += 1;
         let health = health::of(view, object);
@@ -469,7 +512,7 @@ pub(super) fn requests(pod: &Pod, resource: &str) -> Quantity {
     together.max(inits).plus(overhead.unwrap_or_default())
 }
 
-fn source_summary(source: &GitSource) -> SourceSummary {
+pub(super) fn source_summary(source: &GitSource) -> SourceSummary {
     let (spec, status) = (&source.spec, &source.status);
     SourceSummary {
         name: source.metadata.name.clone().unwrap_or_default(),

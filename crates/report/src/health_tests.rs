@@ -461,11 +461,11 @@ fn a_claim_whose_deletion_waits_for_its_pod_is_a_warning() {
     let mut claim = object("v1", "PersistentVolumeClaim", "data", spec, json!({}));
     claim["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection"]);
     cluster.put(&claim);
-    assert_eq!(rollbacks::warnings(cluster.state.view(), &[]), []);
+    assert_eq!(rollbacks::warnings(cluster.state.view(), &[], None), []);
     let key = key("PersistentVolumeClaim/shop/data");
     let delete = Op::Delete { key, uid: String::new(), grace_seconds: None };
     cluster.run(Command::Write(vec![delete]));
-    let warnings = rollbacks::warnings(cluster.state.view(), &[]);
+    let warnings = rollbacks::warnings(cluster.state.view(), &[], None);
     assert!(
         warnings[0].message.starts_with("PersistentVolumeClaim shop/data will be deleted when")
     );

@@ -24,6 +24,7 @@ mod history;
 mod keys;
 pub mod kubelet;
 pub mod metrics;
+mod namespace;
 mod node_report;
 mod notification;
 mod overview;
@@ -47,7 +48,7 @@ pub use burst::Burst;
 pub use claims::{ClaimLine, claims};
 pub use cluster::{
     ClusterStatus, CommitSummary, ConditionSummary, FreezeSummary, KindCount, LogFacts, Member,
-    NodeSummary, SourceSummary, losses_tolerated, status,
+    NodeSummary, OwnSource, SourceSummary, losses_tolerated, status,
 };
 pub use commit_message::{note, status_commit_message};
 pub use connection::{Target, why_connection};
@@ -64,6 +65,7 @@ pub use files::{
 pub use health::{Health, of_status as own_health, pod_state, pods_of};
 pub use history::{CommitLine, history, state_word};
 pub use keys::{KeysReport, ReplacementReport, keys_text};
+pub use namespace::NamespaceReports;
 pub use node_report::{NodePod, NodeReport, node_report};
 pub use notification::{NotificationRequest, notice, notification_id};
 pub use overview::{Overview, overview};

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// Maximum commits in an overview; `mainstay history` lists the others.
-const COMMITS_MAX: usize = 12;
+pub(super) const COMMITS_MAX: usize = 12;
 
 /// An overview of the cluster: its status, its latest commits and the health of each workload.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -18,15 +18,20 @@ pub(super) fn pending(view: &View) -> impl Iterator<Item = (CommitName, &Blocked
 
 /// Warnings about blocked rollbacks, unpushed and dropped commits, retained objects, and PVCs that
 /// lose or have lost their data; without those that are `shown` already.
-pub(super) fn warnings(view: &View, shown: &[Problem]) -> Vec<Problem> {
+/// With `only`, those about this source and this namespace.
+pub(super) fn warnings(view: &View, shown: &[Problem], only: Option<(&str, &str)>) -> Vec<Problem> {
+    let is_shown = |source: &str| only.is_none_or(|(wanted, _)| wanted == source);
+    let namespace = only.map(|(_, namespace)| namespace);
     let of_source = |source: &str, message: &dyn std::fmt::Display| match source {
         MAIN_SOURCE => message.to_string(),
         source => format!("source {source}: {message}"),
     };
-    let blocked = pending(view).map(|(name, blocked)| of_source(&name.source, &blocked.message));
+    let blocked = pending(view)
+        .filter(|(name, _)| is_shown(&name.source))
+        .map(|(name, blocked)| of_source(&name.source, &blocked.message));
     let mut messages: Vec<String> = blocked.collect();
     messages.retain(|message| shown.iter().all(|warning| warning.message != *message));
-    for (source, head) in view.heads() {
+    for (source, head) in view.heads().filter(|(source, _)| is_shown(source)) {
         let Some(status) = view.commit_of(source, &head.commit).map(|c| &c.status) else {
             continue;
         };
@@ -50,7 +55,7 @@ pub(super) fn warnings(view: &View, shown: &[Problem]) -> Vec<Problem> {
             ));
         }
     }
-    let claims = view.list::<PersistentVolumeClaim>(None).map(|(claim, _)| claim);
+    let claims = view.list::<PersistentVolumeClaim>(namespace).map(|(claim, _)| claim);
     // The PVC of an ephemeral volume is deleted with its pod, as intended.
     let is_ephemeral = |claim: &Object| claim.owners().iter().any(|owner| owner.kind == "Pod");
     for claim in claims.filter(|claim| claim.is_terminating() && !is_ephemeral(claim)) {
@@ -60,6 +65,8 @@ pub(super) fn warnings(view: &View, shown: &[Problem]) -> Vec<Problem> {
             claim.key()
         ));
     }
-    messages.extend(replaced_data(view).map(|(claim, message)| format!("{claim} {message}")));
+    let replaced =
+        replaced_data(view).filter(|(key, _)| namespace.is_none_or(|n| key.namespace == n));
+    messages.extend(replaced.map(|(claim, message)| format!("{claim} {message}")));
     messages.into_iter().map(|message| Problem { message, ..Problem::default() }).collect()
 }

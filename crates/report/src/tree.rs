@@ -1,13 +1,16 @@
 //! The tree of a commit: its objects, and the objects that these control, down to the pods.
 
 use k8s_openapi::api::core::v1::Pod;
-use kinds::CommitState;
+use kinds::{Commit, CommitState};
 use model::{Key, Object};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::{MAIN_SOURCE, View};
 
-use super::{cluster::running, history::state_word};
+use super::{
+    cluster::{id_of, running},
+    history::state_word,
+};
 
 /// Maximum depth below an object of the commit; a Deployment's pods are two levels below it.
 const DEPTH_MAX: usize = 4;
@@ -59,7 +62,15 @@ pub struct TreeNode {
 
 /// The objects of the applied commit in key order, each with the objects that it controls.
 pub fn tree(view: &View) -> TreeReport {
-    let commit = running(view);
+    tree_of(view, running(view), |_| true)
+}
+
+/// The tree of some of the objects in Git, below a commit.
+pub(super) fn tree_of(
+    view: &View,
+    commit: Option<&Commit>,
+    includes: impl Fn(&Key) -> bool,
+) -> TreeReport {
     let node = |key: &Key| match view.object(key) {
         Some(object) => node(view, object, DEPTH_MAX),
         None => TreeNode {
@@ -68,14 +79,14 @@ pub fn tree(view: &View) -> TreeReport {
             ..TreeNode::default()
         },
     };
-    let objects = view.origins().map(|(key, origin)| TreeNode {
+    let objects = view.origins().filter(|(key, _)| includes(key)).map(|(key, origin)| TreeNode {
         location: Some(format!("{}:{}", origin.file, origin.line)),
         source: (origin.source != MAIN_SOURCE).then(|| origin.source.to_string()),
         commit: Some(origin.commit.to_string()),
         ..node(key)
     });
     TreeReport {
-        commit: commit.and_then(|commit| commit.metadata.name.clone()),
+        commit: commit.and_then(id_of),
         state: commit.map(|commit| commit.status.state),
         subject: commit.map(|commit| commit.spec.subject.clone()).unwrap_or_default(),
         objects: objects.collect(),

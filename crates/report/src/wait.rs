@@ -16,7 +16,7 @@ use super::{
 };
 
 /// Maximum lines about objects that are not healthy yet.
-const LINES_MAX: usize = 20;
+pub(super) const LINES_MAX: usize = 20;
 
 /// The outcome of a wait so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -132,7 +132,11 @@ fn decisive<'a>(
 
 /// The report for a commit that was reverted since it was last applied, by itself or with its
 /// merge.
-fn reverted(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -> Option<WaitReport> {
+pub(super) fn reverted(
+    view: &View,
+    commit: &CommitName,
+    carrier: Option<&CommitName>,
+) -> Option<WaitReport> {
     let applied = view.commit(carrier.unwrap_or(commit))?;
     let applied_at = applied.status.timings.admitted_at?;
     let merge = carrier.filter(|_| applied.spec.parents.len() > 1);
@@ -241,7 +245,7 @@ fn unsettled(view: &View, source: &str) -> Vec<String> {
     unsettled.map(|object| unsettled_line(view, object)).collect()
 }
 
-fn unsettled_line(view: &View, object: &Object) -> String {
+pub(super) fn unsettled_line(view: &View, object: &Object) -> String {
     let health = health(object);
     let mut line = format!("{} {} {}", object.key(), health.ratio(), health.reason);
     if !health.message.is_empty() {

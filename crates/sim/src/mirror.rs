@@ -189,6 +189,7 @@ impl Repository for Mirror<'_> {
             find: &|path| in_memory(&tree).find(path),
             is_plain: &|path| layout.is_plain(path),
             readers: &|_| layout.roots().into_iter().map(|root| root.to_string()).collect(),
+            stays_in_root: false,
             new_file: &|value| Ok(edit::new_file(&kinds, value)),
         };
         let made = edit::rewrite(&repository, &Rewritten::nothing(manifests), key, edit).ok();

@@ -112,8 +112,11 @@ impl Stage {
 impl World {
     fn commit_request(&mut self, name: &str, request: &Request) -> Result<CommitId, CommitFailure> {
         let is_change = matches!(request, Request::Files { .. });
-        let mut writer =
-            Writer::new(None, if is_change { WriteKind::Change } else { WriteKind::Operation });
+        let mut writer = Writer::new(
+            model::MAIN_SOURCE,
+            None,
+            if is_change { WriteKind::Change } else { WriteKind::Operation },
+        );
         loop {
             let view = self.view().ok_or_else(|| CommitFailure::not_now("no leader"))?;
             match writer.next(&view)? {

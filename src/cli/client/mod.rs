@@ -1,10 +1,13 @@
-//! The HTTPS client for a cluster, using the keys in the cluster directory.
+//! The HTTPS client for a cluster.
 
 pub(crate) mod access;
+mod kubeconfig;
 pub(crate) mod login;
+pub(crate) mod revision;
+pub(crate) mod scope;
 
 use std::{
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
@@ -45,30 +48,28 @@ struct Endpoints {
 }
 
 /// A connection to the API of a cluster.
-pub(super) struct Client {
+pub(crate) struct Client {
     api: Uri,
     /// The addresses of the known servers as `host:port`, starting with the last one that
     /// responded.
     servers: Mutex<Vec<String>>,
     login: Login,
+    /// The namespace of the kubeconfig's context.
+    pub(super) namespace: Option<String>,
 }
 
 impl Client {
-    /// Finds the cluster: `--dir`, `MAINSTAY_DIR`, or `~/.mainstay`.
+    /// The client for the cluster and user that the options select.
     pub(super) fn find(common: &Common) -> Result<Self, Error> {
-        Self::of(common.dir.as_deref())
+        common.access.client()
     }
 
-    /// The client for the cluster in a directory. Defaults to `~/.mainstay`.
-    pub(super) fn of(dir: Option<&Path>) -> Result<Self, Error> {
-        Self::in_directory(&folder(dir)?)
-    }
-
-    fn in_directory(dir: &Path) -> Result<Self, Error> {
+    /// The administrator's client for the cluster in a directory.
+    pub(super) fn in_directory(dir: &Path) -> Result<Self, Error> {
         let path = dir.join("endpoints.json");
         let text = std::fs::read_to_string(&path).map_err(|e| {
             Error::yours(format!("no cluster found in {}: {e}", dir.display())).hint(
-                "start one with `mainstay dev`, or specify its directory with --dir or MAINSTAY_DIR",
+                "set KUBECONFIG, start a cluster with `mainstay dev`, or specify its directory with --dir or MAINSTAY_DIR",
             )
         })?;
         let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
@@ -93,7 +94,7 @@ impl Client {
         }
         let port = api.port_u16().unwrap_or(443);
         let address = format!("{}:{port}", api.host().unwrap_or_default());
-        Ok(Self { api, servers: Mutex::new(vec![address]), login })
+        Ok(Self { api, servers: Mutex::new(vec![address]), login, namespace: None })
     }
 
     /// Fetches the addresses of the other servers, for failover when the first is unreachable.
@@ -284,18 +285,6 @@ impl Client {
     }
 }
 
-/// The cluster directory.
-fn folder(dir: Option<&Path>) -> Result<PathBuf, Error> {
-    match dir {
-        Some(dir) => Ok(dir.to_owned()),
-        None => std::env::home_dir().map(|home| home.join(".mainstay")).ok_or_else(|| {
-            Error::yours(
-                "cannot determine the home directory; specify the cluster directory with --dir",
-            )
-        }),
-    }
-}
-
 /// The error of a Kubernetes `Status`; the code decides the exit code.
 fn refusal(answer: &Answer) -> Error {
     #[derive(Deserialize, Default)]
@@ -327,7 +316,16 @@ fn refusal(answer: &Answer) -> Error {
         code if code.is_server_error() || code == StatusCode::TOO_MANY_REQUESTS => Kind::Failure,
         _ => Kind::Usage,
     };
-    Error { kind, message, hint: None }
+    let hint = match code {
+        StatusCode::UNAUTHORIZED => {
+            Some("the credentials are invalid or have expired; log in again")
+        }
+        StatusCode::FORBIDDEN if message.contains(" path \"/mainstay/") => Some(
+            "with a role in only one namespace, name it with -n; some commands need a ClusterRole for this path",
+        ),
+        _ => None,
+    };
+    Error { kind, message, hint: hint.map(str::to_owned) }
 }
 
 /// Escapes a value for a query.

@@ -4,7 +4,7 @@ use crate::{
     apiserver::AdoptReport,
     cli::{
         Common, Error,
-        client::{Client, quoted},
+        client::{Client, scope::ObjectNamespace},
         output,
     },
 };
@@ -17,9 +17,8 @@ const COMMIT_SECONDS_MAX: u64 = 70;
 pub(crate) struct Command {
     /// Kind and name, such as deployment/web or cm/settings
     object: String,
-    /// Namespace of the object
-    #[arg(short, long, default_value = "default")]
-    namespace: String,
+    #[command(flatten)]
+    namespace: ObjectNamespace,
     /// Print the patch without committing it
     #[arg(long)]
     dry_run: bool,
@@ -28,10 +27,9 @@ pub(crate) struct Command {
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let (object, namespace, dry_run) =
-        (quoted(&command.object), quoted(&command.namespace), command.dry_run);
-    let path = format!("/mainstay/v1/adopt?object={object}&namespace={namespace}&dryRun={dry_run}");
     let client = Client::find(&command.common)?;
+    let object = command.namespace.query(&client, &command.object);
+    let path = format!("/mainstay/v1/adopt?{object}&dryRun={}", command.dry_run);
     let report: AdoptReport = client.ask(hyper::Method::POST, &path, COMMIT_SECONDS_MAX).await?;
     output::print(command.common.output, &report, text)?;
     if report.commit.is_some() {

@@ -11,21 +11,18 @@ use std::{
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::dev::Endpoints;
+use super::{dev::Endpoints, token::JoinParts};
 use crate::{
     agent,
     agent::Agent,
-    agent_core::{
-        node_status::preflight::{Finding, Weight},
-        pod::shutdown::PriorityGroup,
-    },
+    agent_core::{node_status::preflight::Finding, pod::shutdown::PriorityGroup},
     cli::{
         Error,
         daemon::{background, background::PidFile, docker_wait, machine},
         output,
         output::progress::Progress,
     },
-    config::{AgentConfig, IngressConfig, ShutdownGroup, read_yaml},
+    config::{AgentConfig, ShutdownGroup, read_yaml},
     daemon::{
         agent_options::{CONFIG, docker_socket, node_name, options, own_address, preflight},
         host,
@@ -37,7 +34,7 @@ use crate::{
 };
 
 /// The default agent directory.
-const DIR: &str = "/var/lib/mainstay/agent";
+pub(super) const DIR: &str = "/var/lib/mainstay/agent";
 
 const PID: &str = "agent.pid";
 
@@ -64,7 +61,11 @@ enum AgentSubcommand {
         #[arg(long, required_unless_present = "check")]
         token: Option<String>,
         /// Hash of the CA key, printed with the token
-        #[arg(long, required_unless_present = "check")]
+        #[arg(
+            long,
+            visible_alias = "discovery-token-ca-cert-hash",
+            required_unless_present = "check"
+        )]
         ca_hash: Option<String>,
         /// Name of the node. Defaults to the hostname
         #[arg(long)]
@@ -84,6 +85,10 @@ enum AgentSubcommand {
         /// Only run the preflight checks and report what to fix
         #[arg(long)]
         check: bool,
+        /// Join even if the preflight checks fail, for example while Docker is still being
+        /// installed
+        #[arg(long, conflicts_with = "check")]
+        ignore_preflight_errors: bool,
     },
     /// Stop the agent running in the directory; its containers keep running unless --clean is given
     Stop {
@@ -107,6 +112,7 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
             docker,
             config,
             check,
+            ignore_preflight_errors,
         }) => {
             let (token, ca_hash) =
                 (token.as_deref().unwrap_or_default(), ca_hash.as_deref().unwrap_or_default());
@@ -124,7 +130,10 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
                 own.servers = vec![server.clone()];
             }
             if *check {
-                return machine::runtime()?.block_on(check_machine(&dir, server, &own));
+                return machine::runtime()?.block_on(super::preflight::report(&dir, server, &own));
+            }
+            if !ignore_preflight_errors {
+                super::preflight::require(&dir, &own)?;
             }
             let credentials = JoinCredentials { server, token, ca_hash };
             machine::runtime()?.block_on(join_cluster(&dir, credentials, *replace, own))?;
@@ -132,16 +141,33 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
         None => {}
     }
     if command.detach {
-        // The agent itself reports a configuration that cannot be read.
-        if let Ok(config) = read_config(&dir.join(CONFIG)) {
-            let _progress = Progress::begin("waiting for Docker");
-            docker_wait::wait(&docker_socket(&config), docker_wait::PATIENCE)?;
-        }
-        let args: Vec<OsString> = vec!["agent".into(), "--dir".into(), dir.clone().into()];
-        return background::detach(&dir, "agent.log", &args);
+        return detach(&dir);
     }
     crate::cli::daemon::log::start();
     machine::runtime()?.block_on(serve(&dir))
+}
+
+/// Joins the cluster that was just created on this host, and starts the agent in the background.
+pub(super) fn join_locally(
+    dir: &Path,
+    config: AgentConfig,
+    parts: &JoinParts,
+) -> Result<(), Error> {
+    let JoinParts { server, token, ca_hash, .. } = parts;
+    let config = AgentConfig { servers: vec![server.clone()], ..config };
+    let credentials = JoinCredentials { server, token, ca_hash };
+    machine::runtime()?.block_on(join_cluster(dir, credentials, false, config))?;
+    detach(dir)
+}
+
+fn detach(dir: &Path) -> Result<(), Error> {
+    // The agent itself reports a configuration that cannot be read.
+    if let Ok(config) = read_config(&dir.join(CONFIG)) {
+        let _progress = Progress::begin("waiting for Docker");
+        docker_wait::wait(&docker_socket(&config), docker_wait::PATIENCE)?;
+    }
+    let args: Vec<OsString> = vec!["agent".into(), "--dir".into(), dir.into()];
+    background::detach(dir, "agent.log", &args)
 }
 
 async fn serve(dir: &Path) -> Result<(), Error> {
@@ -196,29 +222,6 @@ async fn serve(dir: &Path) -> Result<(), Error> {
     serving.await.map_err(|e| Error::ours(format!("metrics: {e}")))
 }
 
-/// Runs the preflight checks and reports the findings, without changing anything.
-async fn check_machine(dir: &Path, server: &str, config: &AgentConfig) -> Result<(), Error> {
-    let mut listens = vec![(config.listen, "listen"), (config.metrics, "metrics")];
-    if config.ingress.enabled {
-        let IngressConfig { http, https, .. } = config.ingress;
-        listens.extend([(http, "ingress.http"), (https, "ingress.https")]);
-    }
-    let findings = preflight(dir, config, listens, Some(server)).await;
-    let word = |finding: &Finding| match finding.weight {
-        Weight::Problem => "problem",
-        Weight::Warning => "warning",
-    };
-    for finding in &findings {
-        let text = format!("{}: {}\n  fix: {}\n", word(finding), finding.says, finding.fix);
-        output::write(text.as_bytes())?;
-    }
-    match findings.iter().filter(|finding| finding.weight == Weight::Problem).count() {
-        0 => output::write(b"preflight checks passed\n"),
-        1 => Err(Error::no("preflight checks failed: 1 problem")),
-        more => Err(Error::no(format!("preflight checks failed: {more} problems"))),
-    }
-}
-
 async fn join_cluster(
     dir: &Path,
     credentials: JoinCredentials<'_>,
@@ -228,7 +231,9 @@ async fn join_cluster(
     let progress = Progress::begin(&format!("joining the cluster at {}", credentials.server));
     let node = join::node::join(dir, credentials, replace, config).await?;
     drop(progress);
-    output::say(&format!("this host has joined the cluster as node {node}"));
+    output::say(&format!(
+        "this host has joined the cluster as node {node}; on a server, `kubectl get nodes` shows when it is ready"
+    ));
     Ok(())
 }
 
@@ -306,7 +311,7 @@ fn stop(dir: &Path, clean: bool) -> Result<(), Error> {
 }
 
 /// Reads an agent's configuration; an unknown field is an error with its line.
-fn read_config(path: &Path) -> Result<AgentConfig, Error> {
+pub(super) fn read_config(path: &Path) -> Result<AgentConfig, Error> {
     let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
     let bytes = fs::read(path).map_err(|e| {
         wrong(e.to_string()).hint("run `mainstay agent join` to join this host to a cluster")

@@ -4,7 +4,7 @@ use crate::{
     apiserver::cli_routes::RollbackReport,
     cli::{
         Common, Error,
-        client::{Client, quoted},
+        client::{Client, quoted, revision, scope::SourceArgs},
         output,
     },
     model::MAIN_SOURCE,
@@ -19,24 +19,24 @@ pub(crate) struct Command {
     /// Reason for the approval, recorded in the new commit
     #[arg(long)]
     reason: String,
-    /// Source that the commit belongs to
-    #[arg(long, default_value = MAIN_SOURCE)]
-    source: String,
+    #[command(flatten)]
+    source: SourceArgs,
     #[command(flatten)]
     common: Common,
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let client = Client::find(&command.common)?;
+    let source = command.source.select(&client).await?.whole()?;
     let commit = match &command.commit {
-        Some(commit) => commit.clone(),
+        Some(text) => revision::full_id(&client, &source, Some(text)).await?.to_string(),
         None => {
             let status: ClusterStatus = client.get("/mainstay/v1/status").await?;
-            latest_commit(status, &command.source)?
+            latest_commit(status, source.name())?
         }
     };
     let (commit, reason) = (quoted(&commit), quoted(&command.reason));
-    let source = quoted(&command.source);
+    let source = quoted(source.name());
     let path = format!("/mainstay/v1/approve?source={source}&revision={commit}&reason={reason}");
     let report: RollbackReport = client.post(&path).await?;
     output::print(command.common.output, &report, |report| format!("{}\n", report.commit))?;

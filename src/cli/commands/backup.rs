@@ -15,7 +15,7 @@ use super::{init::First, server};
 use crate::{
     cli::{
         Error,
-        client::Client,
+        client::access::Access,
         daemon::{background, machine},
         output,
         output::progress::Progress,
@@ -45,9 +45,8 @@ pub(crate) struct Command {
     /// encrypted
     #[arg(long = "recipient")]
     recipients: Vec<String>,
-    /// Cluster directory (endpoints.json and pki). Defaults to ~/.mainstay
-    #[arg(long, env = "MAINSTAY_DIR")]
-    dir: Option<PathBuf>,
+    #[command(flatten)]
+    access: Access,
 }
 
 /// Restore a cluster from a backup, or from a server's directory when the other servers are lost
@@ -67,7 +66,7 @@ pub(crate) struct Restore {
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let client = Client::of(command.dir.as_deref())?;
+    let client = command.access.client()?;
     let mut body = client.open(Method::GET, BACKUP_PATH).await?.into_body();
     let progress = Progress::copy("received", body.size_hint().exact());
     let mut bytes = Vec::new();

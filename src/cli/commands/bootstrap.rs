@@ -114,7 +114,7 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
         true => format!("initialized {url} with commit {short} on branch {branch}"),
         false => format!("{url} is at {short} on branch {branch}; nothing was committed"),
     });
-    init::begin(&dir, &config, command.server.detach)
+    init::begin(&dir, &config, command.server.detach).map(drop)
 }
 
 fn configured(command: &Command) -> Result<ServerConfig, Error> {

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use crate::{
     cli::{
         Common, Error,
-        client::{Client, quoted},
+        client::{Client, quoted, revision, scope::SourceArgs},
         daemon::machine,
         output,
+        output::annotations::Annotations,
     },
     git::{Person, Worktree},
-    model::{CommitId, text::count_of},
+    model::{CommitId, MAIN_SOURCE, text::count_of},
     report::{ClusterStatus, PlanReport, plan_text},
 };
 
@@ -34,6 +35,11 @@ pub(crate) struct Command {
     /// First merge the revision into the applied commit, to preserve later changes by others
     #[arg(long, conflicts_with = "alone")]
     merged: bool,
+    /// Print the problems on stdout in the format of a CI system, and the text on stderr
+    #[arg(long, value_enum, conflicts_with = "output")]
+    annotations: Option<Annotations>,
+    #[command(flatten)]
+    source: SourceArgs,
     #[command(flatten)]
     common: Common,
 }
@@ -49,22 +55,32 @@ enum ChangeSource {
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let client = Client::find(&command.common)?;
-    let status: ClusterStatus = client.get("/mainstay/v1/status").await?;
-    let running = status.running.and_then(|running| CommitId::parse(&running.commit));
+    let selection = command.source.select(&client).await?.whole()?;
+    let running = if selection.name() == MAIN_SOURCE {
+        let status: ClusterStatus = client.get("/mainstay/v1/status").await?;
+        status.running.map(|running| running.commit)
+    } else {
+        let lines = revision::history(&client, &selection).await?;
+        lines.into_iter().find(|line| line.running).map(|line| line.commit)
+    };
+    let (running, source) = (running.as_deref().and_then(CommitId::parse), selection.query());
     let merged = command.merged;
     let report: PlanReport = match find(command, running.as_ref())? {
         ChangeSource::Here { old, new, pack } => {
             let old = old.map(|old| format!("&old={old}")).unwrap_or_default();
-            let path = format!("/mainstay/v1/diff?new={new}&merged={merged}{old}");
+            let path = format!("/mainstay/v1/diff?new={new}&merged={merged}{old}&{source}");
             client.upload(&path, pack, RESPONSE_SECONDS_MAX).await?
         }
         ChangeSource::There(revision) => {
             let revision = quoted(&revision);
-            let path = format!("/mainstay/v1/plan?revision={revision}&merged={merged}");
+            let path = format!("/mainstay/v1/plan?revision={revision}&merged={merged}&{source}");
             client.get(&path).await?
         }
     };
-    output::print(command.common.output, &report, plan_text)?;
+    match command.annotations {
+        Some(format) => format.print(&report.problems, &report.warnings, &plan_text(&report))?,
+        None => output::print(command.common.output, &report, plan_text)?,
+    }
     match (report.problems.len(), report.is_empty()) {
         (0, true) => Ok(()),
         // The subcommand has printed the difference, so the error needs no message.
@@ -140,9 +156,17 @@ mod tests {
     }
 
     fn command(files: &Path, revision: Option<&str>, alone: bool) -> Command {
-        let common = Common { dir: None, output: output::Format::Text };
+        let common = Common { access: Default::default(), output: output::Format::Text };
         let revision = revision.map(str::to_owned);
-        Command { revision, files: files.to_owned(), alone, merged: false, common }
+        Command {
+            revision,
+            files: files.to_owned(),
+            alone,
+            merged: false,
+            annotations: None,
+            source: SourceArgs::default(),
+            common,
+        }
     }
 
     /// An unrelated working tree must not be compared, since it would look as if all objects were

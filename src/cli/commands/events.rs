@@ -3,7 +3,7 @@
 use crate::{
     cli::{
         Common, Error,
-        client::{Client, quoted},
+        client::{Client, quoted, scope::Namespaces},
         output,
         output::text,
     },
@@ -13,18 +13,19 @@ use crate::{
 /// List recent events, oldest first
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Namespace to list events from. Defaults to all namespaces
-    #[arg(short, long)]
-    namespace: Option<String>,
+    #[command(flatten)]
+    namespaces: Namespaces,
     #[command(flatten)]
     common: Common,
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let path = match &command.namespace {
+    let client = Client::find(&command.common)?;
+    let Namespaces { namespace, all_namespaces } = &command.namespaces;
+    let path = match namespace.as_ref().or(client.namespace.as_ref()).filter(|_| !all_namespaces) {
         Some(namespace) => format!("/mainstay/v1/events?namespace={}", quoted(namespace)),
         None => "/mainstay/v1/events".to_owned(),
     };
-    let lines: Vec<EventLine> = Client::find(&command.common)?.get(&path).await?;
+    let lines: Vec<EventLine> = client.get(&path).await?;
     output::print(command.common.output, &lines, |lines| text::events(lines))
 }

@@ -1,28 +1,23 @@
 //! `mainstay history`
 
-use crate::{
-    cli::{
-        Common, Error,
-        client::{Client, quoted},
-        output,
-        output::text,
-    },
-    model::MAIN_SOURCE,
-    report::CommitLine,
+use crate::cli::{
+    Common, Error,
+    client::{Client, revision, scope::SourceArgs},
+    output,
+    output::text,
 };
 
 /// List the commits that the cluster has seen, newest first
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Source to list commits from
-    #[arg(long, default_value = MAIN_SOURCE)]
-    source: String,
+    #[command(flatten)]
+    source: SourceArgs,
     #[command(flatten)]
     common: Common,
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let path = format!("/mainstay/v1/commits?source={}", quoted(&command.source));
-    let lines: Vec<CommitLine> = Client::find(&command.common)?.get(&path).await?;
+    let client = Client::find(&command.common)?;
+    let lines = revision::history(&client, &command.source.select(&client).await?).await?;
     output::print(command.common.output, &lines, |lines| text::history(lines))
 }

@@ -6,14 +6,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{seal, server, token::JoinParts};
+use super::{agent, preflight, seal, server, token::JoinParts};
 use crate::{
     cli::{
         Error,
         daemon::{background, machine},
         output,
     },
-    config::{STATUS_COMMITS_MAX, ServerConfig, SourceConfig},
+    config::{AgentConfig, STATUS_COMMITS_MAX, ServerConfig, SourceConfig},
     controllers::cluster::{
         token,
         token::{Role, Token},
@@ -43,6 +43,21 @@ pub(crate) struct Init {
     /// Branch to follow. Defaults to the repository's default branch
     #[arg(long)]
     branch: Option<String>,
+    /// Address range for pods. Defaults to 10.244.0.0/16
+    #[arg(long, value_name = "CIDR")]
+    pod_network_cidr: Option<String>,
+    /// Address range for Services. Defaults to 10.96.0.0/12
+    #[arg(long, value_name = "CIDR")]
+    service_cidr: Option<String>,
+    /// Also join this host as a node, so that it runs pods
+    #[arg(long, requires = "detach")]
+    agent: bool,
+    /// Agent directory for --agent
+    #[arg(long, default_value = agent::DIR, value_name = "DIR")]
+    agent_dir: PathBuf,
+    /// Agent configuration file for --agent
+    #[arg(long, requires = "agent", value_name = "FILE")]
+    agent_config: Option<PathBuf>,
     #[command(flatten)]
     server: First,
 }
@@ -67,7 +82,7 @@ pub(crate) struct First {
 impl First {
     /// The server directory.
     pub(crate) fn dir(&self) -> Result<PathBuf, Error> {
-        crate::cli::cluster_dir(self.dir.as_deref())
+        crate::cli::directories::of_server(self.dir.as_deref())
     }
 
     /// The configuration from the file, with `--advertise` applied; other flags are not applied
@@ -96,13 +111,39 @@ pub(crate) fn init(command: &Init) -> Result<(), Error> {
     if command.branch.is_some() {
         config.source.reference.branch.clone_from(&command.branch);
     }
+    if let Some(range) = &command.pod_network_cidr {
+        config.network.pod_cidr.clone_from(range);
+    }
+    if let Some(range) = &command.service_cidr {
+        config.network.service_cidr.clone_from(range);
+    }
+    config.network.cluster("").map_err(Error::yours)?;
     if config.source.url.is_empty() {
         let text = "no source repository specified";
         return Err(Error::yours(text).hint("--source https://git.example.com/team/cluster.git"));
     }
     check_source(&config.source).map_err(source_error)?;
     name_branch(&mut config.source)?;
-    begin(&dir, &config, command.server.detach)
+    let node = command.agent.then(|| local_node(command, &config)).transpose()?;
+    let parts = begin(&dir, &config, command.server.detach)?;
+    node.map_or(Ok(()), |(dir, node)| agent::join_locally(&dir, node, &parts))
+}
+
+/// The directory and the configuration of the agent on this host, checked before anything is
+/// created.
+fn local_node(command: &Init, server: &ServerConfig) -> Result<(PathBuf, AgentConfig), Error> {
+    let dir = std::path::absolute(&command.agent_dir).map_err(|e| Error::yours(e.to_string()))?;
+    if KeyFiles::new(dir.join(PKI)).has("node") {
+        let text = format!("{} already belongs to a node", dir.display());
+        return Err(
+            Error::yours(text).hint("omit --agent, and run `mainstay agent join` afterward")
+        );
+    }
+    let config = command.agent_config.as_deref().map(agent::read_config).transpose()?;
+    let servers = vec![server_files::advertised(server).to_string()];
+    let config = AgentConfig { servers, ..config.unwrap_or_default() };
+    preflight::require(&dir, &config)?;
+    Ok((dir, config))
 }
 
 /// Converts a source error. Only errors in the URL or branch get the hint about them.
@@ -123,8 +164,8 @@ pub(crate) fn name_branch(source: &mut SourceConfig) -> Result<(), Error> {
     Ok(())
 }
 
-/// Generates the keys of a cluster and starts its first server.
-pub(crate) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(), Error> {
+/// Generates the keys of a cluster and starts its first server; returns how nodes join it.
+pub(crate) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<JoinParts, Error> {
     check_settings(config).map_err(|e| Error::yours(format!("{:#}", anyhow::Error::from(e))))?;
     private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
     let mut config = config.clone();
@@ -166,11 +207,19 @@ pub(crate) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(
     output::say(
         "on another server:   run the command that `mainstay token create --for server` prints on this server",
     );
+    output::say(&format!(
+        "for kubectl:         export KUBECONFIG={}",
+        dir.join("kubeconfig").display()
+    ));
+    output::say(&format!(
+        "for other users:     mainstay kubeconfig --user NAME --server https://{}",
+        parts.server
+    ));
     if detach {
         let args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.into()];
-        return background::detach(dir, "server.log", &args);
+        return background::detach(dir, "server.log", &args).map(|()| parts);
     }
-    server::foreground(dir)
+    server::foreground(dir).map(|()| parts)
 }
 
 /// Generates the CA, the token signing key and the administrator's keys.

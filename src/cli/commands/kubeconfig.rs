@@ -31,6 +31,9 @@ pub(crate) struct Command {
     /// Group that the user belongs to. Can be repeated
     #[arg(long = "group")]
     groups: Vec<String>,
+    /// Namespace of the kubeconfig's context
+    #[arg(short, long)]
+    namespace: Option<String>,
     /// Days until the certificate expires
     #[arg(long, default_value_t = 365)]
     days: i64,
@@ -40,7 +43,7 @@ pub(crate) struct Command {
 }
 
 pub(crate) fn run(command: &Command) -> Result<(), Error> {
-    let dir = crate::cli::cluster_dir(command.dir.as_deref())?;
+    let dir = crate::cli::directories::of_server(command.dir.as_deref())?;
     if command.user.is_empty() || command.days < 1 {
         return Err(Error::yours("--user must not be empty, and --days must be at least 1"));
     }
@@ -61,8 +64,10 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
         None => own_address(&dir)?,
     };
     let roots = keys.ca_certificate().map_err(|e| Error::ours(e.to_string()))?;
-    output::write(text(&server, &roots, &issued, &command.user)?.as_bytes())
-        .map_err(|e| Error::ours(e.to_string()))
+    output::write(
+        text(&server, &roots, &issued, &command.user, command.namespace.as_deref())?.as_bytes(),
+    )
+    .map_err(|e| Error::ours(e.to_string()))
 }
 
 /// The address that the server recorded in its directory.
@@ -84,7 +89,7 @@ pub(crate) fn write_admin(dir: &Path, server: &str) -> Result<(), Error> {
     let keys = KeyFiles::new(dir.join(PKI));
     let read = keys.ca_certificate().and_then(|ca| Ok((ca, keys.issued("admin")?)));
     let (ca, admin) = read.map_err(|e| Error::ours(e.to_string()))?;
-    let text = text(server, &ca, &admin, "kubernetes-admin")?;
+    let text = text(server, &ca, &admin, "kubernetes-admin", None)?;
     machine::write(&dir.join(ADMIN), text.as_bytes())
 }
 
@@ -104,9 +109,15 @@ pub(crate) async fn renew_admin(
 }
 
 /// A kubeconfig that contains its keys and certificates.
-fn text(server: &str, ca: &str, issued: &CertifiedKey, user: &str) -> Result<String, Error> {
+fn text(
+    server: &str,
+    ca: &str,
+    issued: &CertifiedKey,
+    user: &str,
+    namespace: Option<&str>,
+) -> Result<String, Error> {
     let encoded = |pem: &str| BASE64_STANDARD.encode(pem);
-    let config = json!({
+    let mut config = json!({
         "apiVersion": "v1", "kind": "Config", "current-context": "mainstay",
         "clusters": [{
             "name": "mainstay",
@@ -121,5 +132,8 @@ fn text(server: &str, ca: &str, issued: &CertifiedKey, user: &str) -> Result<Str
         }],
         "contexts": [{ "name": "mainstay", "context": { "cluster": "mainstay", "user": user } }],
     });
+    if let Some(namespace) = namespace {
+        config["contexts"][0]["context"]["namespace"] = namespace.into();
+    }
     serde_yaml::to_string(&config).map_err(|e| Error::ours(e.to_string()))
 }

@@ -7,7 +7,7 @@ use crate::{
     apiserver::cli_routes::POD_HEADER,
     cli::{
         Common, Error,
-        client::{Client, quoted},
+        client::{Client, quoted, scope::ObjectNamespace},
         output,
         output::Format,
     },
@@ -18,9 +18,8 @@ use crate::{
 pub(crate) struct Command {
     /// Pod name, or kind and name such as pod/web-1 or deployment/web
     object: String,
-    /// Namespace of the object
-    #[arg(short, long, default_value = "default")]
-    namespace: String,
+    #[command(flatten)]
+    namespace: ObjectNamespace,
     /// Container name. Defaults to the first container
     #[arg(short, long)]
     container: Option<String>,
@@ -38,7 +37,8 @@ pub(crate) struct Command {
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let response = Client::find(&command.common)?.open(Method::GET, &path(command)).await?;
+    let client = Client::find(&command.common)?;
+    let response = client.open(Method::GET, &path(&client, command)).await?;
     if let Some(pod) = response.headers().get(POD_HEADER).and_then(|v| v.to_str().ok())
         && command.object.contains("deploy")
     {
@@ -56,9 +56,9 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     lines.end(command.common.output)
 }
 
-fn path(command: &Command) -> String {
-    let (object, namespace) = (quoted(&command.object), quoted(&command.namespace));
-    let mut path = format!("/mainstay/v1/logs?object={object}&namespace={namespace}");
+fn path(client: &Client, command: &Command) -> String {
+    let mut path =
+        format!("/mainstay/v1/logs?{}", command.namespace.query(client, &command.object));
     if let Some(container) = &command.container {
         path += &format!("&container={}", quoted(container));
     }

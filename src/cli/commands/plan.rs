@@ -3,7 +3,7 @@
 use crate::{
     cli::{
         Common, Error,
-        client::{Client, quoted},
+        client::{Client, quoted, revision, scope::SourceArgs},
         output,
     },
     model::text::count_of,
@@ -14,7 +14,10 @@ use crate::{
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     /// Branch, tag or commit of the repository that the cluster follows
+    #[arg(default_value = "HEAD")]
     revision: String,
+    #[command(flatten)]
+    source: SourceArgs,
     /// First merge the revision into the applied commit, as for the plan note on a branch
     #[arg(long)]
     merged: bool,
@@ -23,9 +26,11 @@ pub(crate) struct Command {
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let (revision, merged) = (quoted(&command.revision), command.merged);
-    let path = format!("/mainstay/v1/plan?revision={revision}&merged={merged}");
-    let report: PlanReport = Client::find(&command.common)?.get(&path).await?;
+    let client = Client::find(&command.common)?;
+    let source = command.source.select(&client).await?.whole()?.query();
+    let (revision, merged) = (quoted(&revision::for_cluster(&command.revision)), command.merged);
+    let path = format!("/mainstay/v1/plan?revision={revision}&merged={merged}&{source}");
+    let report: PlanReport = client.get(&path).await?;
     output::print(command.common.output, &report, plan_text)?;
     match report.problems.len() {
         0 => Ok(()),

@@ -4,7 +4,7 @@ use crate::{
     apiserver::cli_routes::RollbackReport,
     cli::{
         Common, Error,
-        client::{Client, quoted},
+        client::{Client, quoted, revision},
         output,
     },
 };
@@ -19,7 +19,10 @@ pub(crate) struct Command {
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let path = format!("/mainstay/v1/promote?revision={}", quoted(&command.revision));
+    let path = format!(
+        "/mainstay/v1/promote?revision={}",
+        quoted(&revision::for_cluster(&command.revision))
+    );
     let report: RollbackReport = Client::find(&command.common)?.post(&path).await?;
     output::print(command.common.output, &report, |report| format!("{}\n", report.commit))?;
     output::say(&format!("pushed; follow it with: mainstay wait --commit {}", report.commit));

@@ -4,7 +4,7 @@ use crate::{
     apiserver::cli_routes::RollbackReport,
     cli::{
         Common, Error,
-        client::{Client, quoted},
+        client::{Client, quoted, revision, scope::SourceArgs},
         output,
     },
     model::MAIN_SOURCE,
@@ -20,9 +20,8 @@ pub(crate) struct Command {
     /// that of the given commit, or the latest one
     #[arg(long)]
     failed: bool,
-    /// Source to roll back. Defaults to the main source
-    #[arg(long)]
-    source: Option<String>,
+    #[command(flatten)]
+    source: SourceArgs,
     /// Show the target and the changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -32,9 +31,11 @@ pub(crate) struct Command {
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let client = Client::find(&command.common)?;
-    let revision = command.revision.as_deref();
+    let source = command.source.select(&client).await?.whole()?.source;
+    let revision = command.revision.as_deref().map(revision::for_cluster);
+    let revision = revision.as_deref();
     let parameters = [
-        ("source", command.source.as_deref()),
+        ("source", source.as_deref()),
         ("failed", command.failed.then(|| revision.unwrap_or_default())),
         ("revision", revision.filter(|_| !command.failed)),
     ];
@@ -44,7 +45,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         format!("/mainstay/v1/rollback?{}", all.collect::<Vec<_>>().join("&"))
     };
     let preview: RollbackReport = client.get(&path(None)).await?;
-    let other_source = command.source.as_deref().filter(|source| *source != MAIN_SOURCE);
+    let other_source = source.as_deref().filter(|source| *source != MAIN_SOURCE);
     if preview.source.is_none() && (command.failed || other_source.is_some()) {
         return Err(Error::no("the server is too old for --source and --failed: upgrade it"));
     }

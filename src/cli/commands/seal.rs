@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use crate::{
-    cli::{Error, Format, client::Client, daemon::machine, output},
+    cli::{Error, client::access::Access, daemon::machine, output},
     config::read_yaml,
     daemon::server_files::OWN_KEY,
     model::text,
@@ -39,9 +39,8 @@ pub(crate) struct Command {
     /// Instead of sealing, write a new private key to this file and print its recipient
     #[arg(long, value_name = "KEY_FILE", conflicts_with_all = ["file", "in_place", "recipients"])]
     keygen: Option<PathBuf>,
-    /// Cluster directory (endpoints.json and pki). Defaults to ~/.mainstay
-    #[arg(long, env = "MAINSTAY_DIR")]
-    dir: Option<PathBuf>,
+    #[command(flatten)]
+    access: Access,
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
@@ -66,7 +65,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let recipients = match (&command.recipients, creation_rule.recipients()) {
         (recipients, _) if !recipients.is_empty() => recipients.clone(),
         (_, recipients) if !recipients.is_empty() => recipients,
-        _ => of_cluster(command.dir.clone()).await?,
+        _ => of_cluster(&command.access).await?,
     };
     let now = machine::now().to_time().0.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
     let path = file.to_string_lossy();
@@ -114,10 +113,9 @@ pub(crate) fn own_key(dir: &Path) -> Result<PathBuf, Error> {
 }
 
 /// The recipients of the cluster's own keys.
-async fn of_cluster(dir: Option<PathBuf>) -> Result<Vec<String>, Error> {
+async fn of_cluster(access: &Access) -> Result<Vec<String>, Error> {
     let hint = "specify a recipient with --recipient or in .sops.yaml";
-    let common = crate::cli::Common { dir, output: Format::Text };
-    let client = Client::find(&common).map_err(|error| error.hint(hint))?;
+    let client = access.client().map_err(|error| error.hint(hint))?;
     let recipients: Vec<String> = client.get("/mainstay/v1/recipients").await?;
     match recipients.is_empty() {
         false => Ok(recipients),
@@ -295,7 +293,7 @@ stores: {yaml: {indent: 2}}
             recipients: Vec::new(),
             encrypted_regex: None,
             keygen: None,
-            dir: None,
+            access: Access::default(),
         };
         tokio::runtime::Runtime::new().unwrap().block_on(run(&command)).unwrap();
         let sealed = std::fs::read_to_string(&file).unwrap();

@@ -12,6 +12,7 @@ use super::{dev::Endpoints, kubeconfig, members};
 use crate::{
     cli::{
         Common, Error, Format,
+        client::access::{Access, KubeconfigArgs},
         daemon::{background, background::PidFile, machine, server_pages},
         output,
         output::progress::Progress,
@@ -58,7 +59,7 @@ enum ServerSubcommand {
         #[arg(long)]
         token: String,
         /// Hash of the CA key, printed with the token
-        #[arg(long)]
+        #[arg(long, visible_alias = "discovery-token-ca-cert-hash")]
         ca_hash: String,
         /// Address and port that other hosts use to reach this server
         #[arg(long)]
@@ -75,6 +76,8 @@ enum ServerSubcommand {
     Stop,
     /// List the servers, their states, and how many more failures the cluster can tolerate
     List {
+        #[command(flatten)]
+        kubeconfig: KubeconfigArgs,
         /// Output format
         #[arg(short, long, value_enum, default_value = "text")]
         output: Format,
@@ -83,6 +86,8 @@ enum ServerSubcommand {
     Remove {
         /// Address or ID of the server, as shown by `mainstay server list`
         server: String,
+        #[command(flatten)]
+        kubeconfig: KubeconfigArgs,
         /// Output format
         #[arg(short, long, value_enum, default_value = "text")]
         output: Format,
@@ -90,7 +95,7 @@ enum ServerSubcommand {
 }
 
 pub(crate) fn run(command: &Command) -> Result<(), Error> {
-    let dir = crate::cli::cluster_dir(command.dir.as_deref())?;
+    let dir = crate::cli::directories::of_server(command.dir.as_deref())?;
     match &command.subcommand {
         Some(ServerSubcommand::Stop) => {
             return match background::stop(&dir, PID)? {
@@ -98,12 +103,14 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
                 false => Err(Error::no(format!("no server is running in {}", dir.display()))),
             };
         }
-        Some(ServerSubcommand::List { output }) => {
-            let common = Common { dir: Some(dir), output: *output };
+        Some(ServerSubcommand::List { kubeconfig, output }) => {
+            let access = Access { dir: command.dir.clone(), kubeconfig: kubeconfig.clone() };
+            let common = Common { access, output: *output };
             return machine::runtime()?.block_on(members::list(&common));
         }
-        Some(ServerSubcommand::Remove { server, output }) => {
-            let common = Common { dir: Some(dir), output: *output };
+        Some(ServerSubcommand::Remove { server, kubeconfig, output }) => {
+            let access = Access { dir: command.dir.clone(), kubeconfig: kubeconfig.clone() };
+            let common = Common { access, output: *output };
             return machine::runtime()?.block_on(members::remove(&common, server));
         }
         Some(ServerSubcommand::Join { server, token, ca_hash, advertise, config, replace }) => {

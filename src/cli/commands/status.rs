@@ -3,7 +3,7 @@
 use crate::{
     cli::{
         Common, Error,
-        client::{Client, quoted},
+        client::{Client, scope::Namespaces},
         output,
         output::text,
     },
@@ -13,16 +13,17 @@ use crate::{
 /// Show the state of the cluster and the applied commit
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Show only the faults in this namespace; requires permissions only in that namespace
-    #[arg(short, long)]
-    namespace: Option<String>,
+    #[command(flatten)]
+    namespaces: Namespaces,
     #[command(flatten)]
     common: Common,
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let query = command.namespace.as_ref().map(|name| format!("?namespace={}", quoted(name)));
-    let path = format!("/mainstay/v1/status{}", query.unwrap_or_default());
-    let status: ClusterStatus = Client::find(&command.common)?.get(&path).await?;
-    output::print(command.common.output, &status, text::status)
+    let client = Client::find(&command.common)?;
+    let status: ClusterStatus = match command.namespaces.select(&client).await? {
+        Some((_, status)) => status,
+        None => client.get("/mainstay/v1/status").await?,
+    };
+    output::print(command.common.output, &status, |s| text::status(&s.clone().of_own_source()))
 }

@@ -1,10 +1,12 @@
-//! `mainstay token create`
+//! `mainstay token create` and `mainstay token list`
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::{
     cli::{Common, Error, client::Client, output},
-    controllers::cluster::token::Role,
+    controllers::cluster::token::{JOINS_LEFT, Role, SERVER_MARK},
     server::{JoinTokenResponse, TokenRequest},
 };
 
@@ -13,7 +15,7 @@ use crate::{
 const NODE_SECONDS: i64 = 86_400;
 const SERVER_SECONDS: i64 = 600;
 
-/// Create tokens for joining hosts to the cluster
+/// Create and list tokens for joining hosts to the cluster
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     #[command(subcommand)]
@@ -34,6 +36,11 @@ enum TokenSubcommand {
         /// Number of nodes that can join with the token; a server token is valid for one server
         #[arg(long, default_value_t = 1)]
         joins: u32,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// List the tokens, without their secret part
+    List {
         #[command(flatten)]
         common: Common,
     },
@@ -82,7 +89,12 @@ impl JoinParts {
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let TokenSubcommand::Create { role, ttl_seconds, joins, common } = &command.subcommand;
+    let (role, ttl_seconds, joins, common) = match &command.subcommand {
+        TokenSubcommand::Create { role, ttl_seconds, joins, common } => {
+            (role, ttl_seconds, joins, common)
+        }
+        TokenSubcommand::List { common } => return list(common).await,
+    };
     let usual = match role {
         For::Node => NODE_SECONDS,
         For::Server => SERVER_SECONDS,
@@ -93,4 +105,44 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let answer: JoinTokenResponse = client.send("/mainstay/v1/tokens", &request).await?;
     let JoinTokenResponse { server, token, ca_hash } = answer;
     output::print(common.output, &JoinParts { server, token, ca_hash, role }, JoinParts::line)
+}
+
+/// A stored token.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct TokenLine {
+    id: String,
+    #[serde(rename = "for")]
+    role: &'static str,
+    expires: String,
+    /// Absent for a token without a limit.
+    joins_left: Option<u32>,
+}
+
+async fn list(common: &Common) -> Result<(), Error> {
+    let path = "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken";
+    let secrets: Value = Client::find(common)?.get(path).await?;
+    let line = |secret: &Value| {
+        let field = |name: &str| {
+            String::from_utf8(BASE64_STANDARD.decode(secret["data"][name].as_str()?).ok()?).ok()
+        };
+        Some(TokenLine {
+            id: field("token-id")?,
+            role: if field(SERVER_MARK).is_some() { "server" } else { "node" },
+            expires: field("expiration").unwrap_or_default(),
+            joins_left: field(JOINS_LEFT).and_then(|text| text.parse().ok()),
+        })
+    };
+    let lines: Vec<_> =
+        secrets["items"].as_array().into_iter().flatten().filter_map(line).collect();
+    output::print(common.output, &lines, |lines| {
+        let row = |line: &TokenLine| {
+            let left = line.joins_left.map(|n| n.to_string()).unwrap_or_default();
+            vec![line.id.clone(), line.role.to_owned(), line.expires.clone(), left]
+        };
+        output::text::table(
+            &["ID", "FOR", "EXPIRES", "JOINS LEFT"],
+            &lines.iter().map(row).collect::<Vec<_>>(),
+        )
+    })
 }

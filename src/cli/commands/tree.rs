@@ -1,13 +1,19 @@
 //! `mainstay tree`
 
 use crate::{
-    cli::{Common, Error, client::Client, output},
+    cli::{
+        Common, Error,
+        client::{Client, quoted, scope::Namespaces},
+        output,
+    },
     report::{TreeReport, tree_svg, tree_text},
 };
 
 /// Show the applied commit, its objects and their dependents, down to the pods
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
+    #[command(flatten)]
+    namespaces: Namespaces,
     #[command(flatten)]
     common: Common,
     /// Print an SVG diagram instead of text
@@ -16,7 +22,11 @@ pub(crate) struct Command {
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let report: TreeReport = Client::find(&command.common)?.get("/mainstay/v1/tree").await?;
+    let client = Client::find(&command.common)?;
+    let namespace = command.namespaces.select(&client).await?;
+    let query = namespace.map(|(name, _)| format!("?namespace={}", quoted(&name)));
+    let path = format!("/mainstay/v1/tree{}", query.unwrap_or_default());
+    let report: TreeReport = client.get(&path).await?;
     if command.svg {
         return output::write(tree_svg(&report).as_bytes());
     }

@@ -1,25 +1,38 @@
-//! `mainstay vet <dir>`
+//! `mainstay vet [<path>]`
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    cli::{Error, Format, daemon::machine, output, output::text},
+    cli::{
+        Error, Format,
+        daemon::machine,
+        output,
+        output::{annotations::Annotations, text},
+    },
     git::{self, Person, Worktree},
     gitops::{self, VetResult},
     model::{CommitId, Problem, text::count_of},
+    render::Layout,
 };
 
-/// Validate the manifests in a directory offline, as the cluster would
+/// Validate the manifests in a directory or file offline, as the cluster would
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Directory that the cluster would read
+    /// Directory that the cluster would read, or one manifest to check on its own
+    #[arg(default_value = ".")]
     dir: PathBuf,
     /// Namespace that exists in the cluster but not in the directory. Can be repeated
     #[arg(long = "live-namespace")]
     live_namespaces: Vec<String>,
+    /// Print the problems on stdout in the format of a CI system, and the text on stderr
+    #[arg(long, value_enum, conflicts_with = "output")]
+    annotations: Option<Annotations>,
     /// Output format
     #[arg(short, long, value_enum, default_value = "text")]
     output: Format,
@@ -41,12 +54,60 @@ pub(crate) struct VetReport {
 }
 
 pub(crate) fn run(command: &Command) -> Result<(), Error> {
-    let report = vet(&command.dir, &command.live_namespaces)?;
-    output::print(command.output, &report, text::vet)?;
+    let path = command.dir.as_path();
+    path.metadata().map_err(|e| Error::yours(format!("{}: {e}", path.display())))?;
+    let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let (dir, report) = if path.is_dir() {
+        (path, vet(path, &command.live_namespaces)?)
+    } else if Layout::is_kustomization(&path.to_string_lossy()) {
+        (parent, vet(parent, &command.live_namespaces)?)
+    } else {
+        (parent, vet_file(path, &command.live_namespaces)?)
+    };
+    match command.annotations {
+        Some(format) => {
+            let (top, folder) = repository(dir);
+            let [problems, warnings] = [&report.problems, &report.warnings].map(|all| {
+                all.iter().map(|one| in_repository(&top, &folder, one)).collect::<Vec<_>>()
+            });
+            format.print(&problems, &warnings, &text::vet(&report))?;
+        }
+        None => output::print(command.output, &report, text::vet)?,
+    }
     match report.problems.len() {
         0 => Ok(()),
         n => Err(Error::no(count_of(n, "problem"))),
     }
+}
+
+/// A problem with its path from the root of the repository. A base outside the checked directory
+/// has that path already.
+fn in_repository(top: &Path, folder: &str, problem: &Problem) -> Problem {
+    let path = Path::new(folder).join(&problem.file);
+    if problem.file.is_empty() || !top.join(&path).exists() {
+        return problem.clone();
+    }
+    Problem { file: path.to_string_lossy().into_owned(), ..problem.clone() }
+}
+
+/// Checks one manifest without the files around it, so its namespaces are assumed to exist.
+fn vet_file(path: &Path, live_namespaces: &[String]) -> Result<VetReport, Error> {
+    let wrong = |e: std::io::Error| Error::yours(format!("{}: {e}", path.display()));
+    let (alone, bytes) = (tempfile::tempdir().map_err(wrong)?, std::fs::read(path).map_err(wrong)?);
+    std::fs::write(alone.path().join(path.file_name().unwrap_or_default()), &bytes)
+        .map_err(wrong)?;
+    let documents = serde_yaml::Deserializer::from_slice(&bytes);
+    let documents = documents.map_while(|one| serde_json::Value::deserialize(one).ok());
+    let named = documents.filter_map(|one| Some(one["metadata"]["namespace"].as_str()?.to_owned()));
+    let is_builtin = |name: &String| name == "default" || name.starts_with("kube-");
+    let all: BTreeSet<String> =
+        named.filter(|name| !is_builtin(name)).chain(live_namespaces.iter().cloned()).collect();
+    let report = vet(alone.path(), &all.into_iter().collect::<Vec<_>>())?;
+    if report.objects == 0 && report.problems.is_empty() {
+        let text = format!("{} contains no Kubernetes objects", path.display());
+        return Err(Error::yours(text).hint("name a .yaml, .yml or .json manifest, or a directory"));
+    }
+    Ok(report)
 }
 
 fn vet(dir: &Path, live_namespaces: &[String]) -> Result<VetReport, Error> {

@@ -1,4 +1,4 @@
-//! `mainstay wait --commit <sha>`
+//! `mainstay wait [<rev>]`
 
 use std::time::{Duration, Instant};
 
@@ -7,11 +7,14 @@ use hyper::Method;
 use crate::{
     cli::{
         Common, Error, Kind,
-        client::{Client, quoted},
+        client::{
+            Client, revision,
+            scope::{Selection, SourceArgs},
+        },
         output,
         output::{progress::Progress, pulls, text},
     },
-    model::{CommitId, MAIN_SOURCE},
+    model::CommitId,
     report::{WaitOutcome, WaitReport},
 };
 
@@ -27,12 +30,14 @@ const RETRY_EVERY: Duration = Duration::from_millis(500);
 /// Wait until a commit, or a later commit, is healthy
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
-    /// Full commit ID
-    #[arg(long)]
-    commit: String,
-    /// Source that the commit belongs to
-    #[arg(long, default_value = MAIN_SOURCE)]
-    source: String,
+    /// Commit ID, short ID, branch or tag. Defaults to HEAD, or outside a clone to the latest
+    /// commit
+    revision: Option<String>,
+    /// The same as REVISION
+    #[arg(long, conflicts_with = "revision")]
+    commit: Option<String>,
+    #[command(flatten)]
+    source: SourceArgs,
     /// Wait only for the workloads and hooks that the commit changed
     #[arg(long)]
     rollout: bool,
@@ -44,13 +49,12 @@ pub(crate) struct Command {
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let commit = CommitId::parse(&command.commit).ok_or_else(|| {
-        Error::yours(format!("{:?} is not a full commit ID", command.commit))
-            .hint("get it with git rev-parse: mainstay wait --commit $(git rev-parse HEAD)")
-    })?;
     let client = Client::find(&command.common)?;
+    let source = command.source.select(&client).await?;
+    let text = command.revision.as_deref().or(command.commit.as_deref());
+    let commit = revision::full_id(&client, &source, text).await?;
     let progress = Progress::begin(&format!("waiting for {}", commit.short()));
-    let report = until(&client, &commit, command, &progress).await;
+    let report = until(&client, &source, &commit, command, &progress).await;
     drop(progress);
     let report = report?;
     output::print(command.common.output, &report, text::wait)?;
@@ -68,11 +72,12 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
 /// because a server stops is retried.
 async fn until(
     client: &Client,
+    source: &Selection,
     commit: &CommitId,
     command: &Command,
     progress: &Progress,
 ) -> Result<WaitReport, Error> {
-    let Command { source, timeout, rollout, .. } = command;
+    let Command { timeout, rollout, .. } = command;
     let end = Instant::now() + *timeout;
     let mut retry = tokio::time::interval(RETRY_EVERY);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -82,7 +87,7 @@ async fn until(
         let longest = if progress.is_shown() { SHOWN_STEP_SECONDS_MAX } else { STEP_SECONDS_MAX };
         let step = (left as u64).min(longest);
         let path = format!("/mainstay/v1/commits/{commit}/wait?timeoutSeconds={step}");
-        let path = format!("{path}&rollout={rollout}&source={}", quoted(source));
+        let path = format!("{path}&rollout={rollout}&{}", source.query());
         let report: Result<WaitReport, Error> =
             client.ask(Method::GET, &path, step + SLACK_SECONDS).await;
         let over = Instant::now() >= end;
@@ -115,17 +120,18 @@ fn obstacle(report: &WaitReport, pulls: &[(String, String)]) -> String {
     }
 }
 
-/// `60`, `60s`, `5m`, `1h`, `500ms`
+/// `60`, `60s`, `5m`, `1h`, `2d`, `500ms`
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
-    let wrong = || format!("invalid duration {text:?}; use a value such as 60s, 5m or 1h");
+    let wrong = || format!("invalid duration {text:?}; use a value such as 60s, 5m, 1h or 2d");
     let number: u64 = number.parse().map_err(|_| wrong())?;
     let milliseconds = match unit {
         "ms" => 1,
         "" | "s" => 1000,
         "m" => 60_000,
         "h" => 3_600_000,
+        "d" => 86_400_000,
         _ => return Err(wrong()),
     };
     number.checked_mul(milliseconds).map(Duration::from_millis).ok_or_else(wrong)

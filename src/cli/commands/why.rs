@@ -3,7 +3,7 @@
 use crate::{
     cli::{
         Common, Error,
-        client::{Client, quoted},
+        client::{Client, quoted, scope::ObjectNamespace},
         output,
         output::text,
     },
@@ -15,9 +15,8 @@ use crate::{
 pub(crate) struct Command {
     /// Kind and name, such as deployment/web, pod/web-1, svc/web or node/n1
     object: String,
-    /// Namespace of the object
-    #[arg(short, long, default_value = "default")]
-    namespace: String,
+    #[command(flatten)]
+    namespace: ObjectNamespace,
     /// Show which NetworkPolicies block connections from the object to this destination
     #[arg(long, value_name = "OBJECT")]
     to: Option<String>,
@@ -35,8 +34,9 @@ pub(crate) struct Command {
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let (object, namespace) = (quoted(&command.object), quoted(&command.namespace));
-    let mut path = format!("/mainstay/v1/why?object={object}&namespace={namespace}");
+    let client = Client::find(&command.common)?;
+    let mut path =
+        format!("/mainstay/v1/why?{}", command.namespace.query(&client, &command.object));
     if let Some(to) = &command.to {
         path += &format!("&to={}&protocol={}", quoted(to), quoted(&command.protocol));
         let port = command.port.map(|port| format!("&port={port}"));
@@ -44,6 +44,6 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         let namespace = namespace.map(|name| format!("&toNamespace={}", quoted(name)));
         path.extend(port.into_iter().chain(namespace));
     }
-    let steps: Vec<WhyStep> = Client::find(&command.common)?.get(&path).await?;
+    let steps: Vec<WhyStep> = client.get(&path).await?;
     output::print(command.common.output, &steps, |steps| text::why(steps))
 }

@@ -118,7 +118,7 @@ impl Drop for PidFile {
 }
 
 /// The process whose id is in a file, if it still holds the lock.
-fn running(path: &Path) -> Option<i32> {
+pub(crate) fn running(path: &Path) -> Option<i32> {
     let mut file = fs::File::open(path).ok()?;
     match file.try_lock_shared() {
         Err(fs::TryLockError::WouldBlock) => number_in(&mut file),

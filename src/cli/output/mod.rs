@@ -1,5 +1,6 @@
 //! Data on stdout, messages on stderr.
 
+pub(crate) mod annotations;
 pub(crate) mod progress;
 pub(crate) mod pulls;
 pub(crate) mod text;

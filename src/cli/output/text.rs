@@ -19,7 +19,7 @@ fn short(id: &str) -> &str {
 }
 
 /// Columns as wide as their widest cell, two spaces apart.
-fn table(header: &[&str], rows: &[Vec<String>]) -> String {
+pub(crate) fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     let rows: Vec<Vec<String>> = rows.iter().flat_map(|row| lines_of(row)).collect();
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
@@ -112,6 +112,9 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
         }
     }
     if !status.log.members.is_empty() {
+        if status.nodes.is_empty() {
+            text += "\nno node has joined, so no pod can run: run the command that `mainstay token create` prints\n";
+        }
         text += &format!("\n{}", servers(&status.log));
     }
     text

@@ -1,4 +1,4 @@
-//! The part of the backend that plans commits and creates them in the main source's repository.
+//! The part of the backend that plans commits and creates them in the sources' repositories.
 
 use axum::{body::Bytes, http::HeaderMap};
 use futures_util::{FutureExt, future::BoxFuture};
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{Failure, Peer};
 
-/// Plans commits and creates them in the main source's repository.
+/// Plans commits and creates them in the sources' repositories.
 pub trait GitOpsBackend: Send + Sync {
     /// Whether `commit` is an ancestor of `of`, or the same commit. False when this server does not
     /// have one of the commits.
@@ -17,10 +17,15 @@ pub trait GitOpsBackend: Send + Sync {
 
     /// The effect of a revision of the source's repository, either as is or merged into the applied
     /// commit.
-    fn plan(&self, revision: String, merged: bool) -> BoxFuture<'_, Result<PlanReport, Failure>>;
+    fn plan(
+        &self,
+        source: String,
+        revision: String,
+        merged: bool,
+    ) -> BoxFuture<'_, Result<PlanReport, Failure>>;
 
-    /// The changes of a main source commit relative to its parent.
-    fn difference(&self, commit: CommitId) -> BoxFuture<'_, Result<PlanReport, Failure>> {
+    /// The changes of a commit relative to its parent.
+    fn difference(&self, commit: CommitName) -> BoxFuture<'_, Result<PlanReport, Failure>> {
         let text = format!("the files of commit {commit} are not available on this server");
         std::future::ready(Err(Failure::not_found(text))).boxed()
     }
@@ -43,6 +48,7 @@ pub trait GitOpsBackend: Send + Sync {
     /// is a commit that only the client has, and `pack` contains the objects missing from `old`.
     fn compare(
         &self,
+        source: String,
         old: Option<CommitId>,
         new: CommitId,
         pack: Bytes,
@@ -76,7 +82,7 @@ pub trait GitOpsBackend: Send + Sync {
     /// The effect of a write on the object's file; nothing is pushed.
     fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<Draft, CommitFailure>>;
 
-    /// The manifest of an object of the main source, unless `kubectl apply` has a current record.
+    /// The manifest of an object in Git, unless `kubectl apply` has a current record.
     fn pushed_manifest(&self, _key: Key) -> BoxFuture<'_, Result<Option<Value>, Failure>> {
         std::future::ready(Ok(None)).boxed()
     }

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use kinds::LAST_APPLIED;
-use model::{MAIN_SOURCE, Object, Seal};
+use model::{Object, Seal};
 use serde_json::Value;
 
 use super::ParsedRequest;
@@ -46,9 +46,7 @@ async fn with_manifest<'a>(
     object: Cow<'a, Object>,
 ) -> Result<Cow<'a, Object>, Failure> {
     let key = object.key().clone();
-    if api.view().origin_in(MAIN_SOURCE, &key).is_none()
-        || kinds::order(&object).apply != kinds::Apply::Always
-    {
+    if api.view().origin(&key).is_none() || kinds::order(&object).apply != kinds::Apply::Always {
         return Ok(object);
     }
     // A server that has not fetched the commit yet answers as for any other object.

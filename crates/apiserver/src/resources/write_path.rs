@@ -103,12 +103,6 @@ pub(super) fn judge(
     if is_create_only(view, change) || is_started_by_hand(view, change) {
         return Ok(WritePath::Log);
     }
-    if let Some(origin) = origin.filter(|origin| origin.source != MAIN_SOURCE) {
-        return refused(format!(
-            "it is managed by source {}; edit {}:{} in that repository",
-            origin.source, origin.file, origin.line
-        ));
-    }
     let writes = match namespace_of(view, change).and_then(mark) {
         None => writes,
         Some("commit") => Writes::Commit,

@@ -20,9 +20,9 @@ use state::{Command, Expect, Op, Part, View};
 /// The namespace of the Secrets.
 pub(crate) const NAMESPACE: &str = "kube-system";
 /// The field with the remaining number of joins.
-const JOINS_LEFT: &str = "mainstay-joins-left";
+pub const JOINS_LEFT: &str = "mainstay-joins-left";
 /// The field with the mark of a server token; a node token has a hash instead.
-const SERVER_MARK: &str = "mainstay-server-mark";
+pub const SERVER_MARK: &str = "mainstay-server-mark";
 
 /// The role in which a host joins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

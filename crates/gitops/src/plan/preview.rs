@@ -69,7 +69,7 @@ impl SourceSync {
         view: &View,
         mode: PlanMode,
     ) -> Result<Preview, Error> {
-        let base = view.head().map(|head| head.commit.clone());
+        let base = view.head_of(&self.name).map(|head| head.commit.clone());
         let (what, scope) = match base.filter(|_| mode == PlanMode::Merged) {
             None if mode == PlanMode::Pushed => (Merged::As(commit.clone()), ReadPurpose::Plan),
             None => (Merged::As(commit.clone()), ReadPurpose::Unsigned),
@@ -98,6 +98,7 @@ pub(crate) fn plan_of(view: &View, mut candidate: Candidate, now: Timestamp) -> 
     let mut wanted = std::mem::take(&mut candidate.wanted);
     wanted.retain(|desired| !candidate.skips(desired));
     let commit = Some(candidate.commit.to_string());
+    let source = candidate.spec.source.clone();
     let restored = delivery::storage::restoration::claims(view, &candidate);
     let Candidate { problems, mut warnings, deletes, held, .. } = candidate;
     warnings.extend(
@@ -112,9 +113,20 @@ pub(crate) fn plan_of(view: &View, mut candidate: Candidate, now: Timestamp) -> 
     let mut plan = report::diff(view, &wanted, &deletes);
     plan.hooks = report::hooks(&wanted);
     plan.commit = commit;
+    plan.base = view.head_of(&source).map(|head| head.commit.to_string());
     let unbound = vet::unbound_claims(view, &wanted, &deletes, now);
     plan.warnings = [warnings, plan.warnings, clashes, unbound].concat();
-    let found = forecast(view, &wanted, &deletes, now);
+    let mut found = forecast(view, &wanted, &deletes, now);
+    // A team may read this plan, so it names no pods outside the source's namespaces.
+    let allowed = view.get::<kinds::GitSource>("", &source).map(|source| &source.spec.namespaces);
+    let is_shown = |key: &Key| {
+        allowed.is_none_or(|all| all.is_empty() || all.iter().any(|one| key.namespace == *one))
+    };
+    found.ended.retain(is_shown);
+    found.deleted.retain(is_shown);
+    found.empty_claims.retain(is_shown);
+    found.placed.retain(|(key, _), _| is_shown(key));
+    found.unplaced.retain(|(key, _), _| is_shown(key));
     let names = |keys: &BTreeSet<Key>| {
         keys.iter().map(|key| format!("{}/{}", key.namespace, key.name)).collect()
     };

@@ -14,11 +14,11 @@ impl SourceSync {
     /// The manifest of an object in the applied commit, without defaults. `None` if it has none, or
     /// if the last change came through the API: then kubectl's own record applies, or its absence.
     pub async fn pushed_manifest(&self, key: Key, view: &View) -> Result<Option<Value>, Error> {
-        let cache = self.render_cache.clone();
+        let (cache, source) = (self.render_cache.clone(), self.name.clone());
         let find = move |repository: &mut SourceRepository| {
             let view = repository.view.clone();
             let (Some(head), Some(origin), Some(live)) =
-                (view.head(), view.origin(&key), view.object(&key))
+                (view.head_of(&source), view.origin(&key), view.object(&key))
             else {
                 return Ok(None);
             };

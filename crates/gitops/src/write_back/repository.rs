@@ -134,6 +134,7 @@ impl SourceRepository {
             reader: &self.mirror.reader()?,
             known: &known,
             view: &self.view,
+            source: &self.source,
             spec: &self.spec,
             keyring: &self.keyring,
             quota: self.quota,
@@ -276,10 +277,9 @@ impl Repository for SourceRepository {
         if self.edit_time > EDIT_TIME_MAX {
             return Ok(None);
         }
-        let (source, start) = (self.source.clone(), Instant::now());
-        let edited = self.with_edit_base(Some(commit), |edit_base| {
-            commit::edit_object(edit_base, &source, key, edit)
-        });
+        let start = Instant::now();
+        let edited = self
+            .with_edit_base(Some(commit), |edit_base| commit::edit_object(edit_base, key, edit));
         self.edit_time += start.elapsed();
         let edited = self.checked(edited)?;
         let skipped = |why: &_| tracing::info!(event = "object not edited", %key, ?why);

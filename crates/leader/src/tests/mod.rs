@@ -127,7 +127,7 @@ fn unpushed_commits_are_pushed_at_once_and_again_after_a_pause() {
 fn only_an_operation_is_applied_while_the_remote_is_down() {
     let cluster = Cluster::web();
     let after = |kind, failure: CommitFailure| {
-        let mut writer = Writer::new(Some(first()), kind);
+        let mut writer = Writer::new(model::MAIN_SOURCE, Some(first()), kind);
         assert_eq!(writer.next(cluster.state.view()), Ok(WriteWork::Push(Some(first()))));
         writer.failed(failure).and_then(|()| writer.next(cluster.state.view()))
     };
@@ -224,7 +224,8 @@ fn deleted_object_is_restored_and_retried_after_ten_seconds() {
 #[test]
 fn a_write_gives_up_on_a_branch_that_keeps_moving() {
     let cluster = Cluster::web();
-    let (mut writer, mut pushes) = (Writer::new(Some(first()), WriteKind::Change), 0);
+    let (mut writer, mut pushes) =
+        (Writer::new(model::MAIN_SOURCE, Some(first()), WriteKind::Change), 0);
     let failure = loop {
         match writer.next(cluster.state.view()) {
             Ok(WriteWork::Fetch) => writer.fetched(Some(first())),

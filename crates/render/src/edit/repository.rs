@@ -15,6 +15,8 @@ pub struct Repository<'a> {
     pub kinds: &'a Kinds,
     /// The synced directory; empty for the whole repository.
     pub root: &'a str,
+    /// Whether only files in `root` may change.
+    pub stays_in_root: bool,
     /// Reads the content of a path.
     pub find: &'a dyn Fn(&str) -> PathContent,
     /// Whether a file is read directly, without a kustomization for its directory.

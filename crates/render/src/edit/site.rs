@@ -113,6 +113,7 @@ impl<'a> Site<'a> {
         let mut refusal = Refusal::default();
         for Candidate { at, tree } in candidates {
             let proven = tree
+                .and_then(|tree| self.confined(tree))
                 .map_err(Miss::Unsuited)
                 .and_then(|tree| prove(self.repository, self.now, &self.key, tree, wanted));
             match proven {
@@ -121,6 +122,17 @@ impl<'a> Site<'a> {
             }
         }
         Err(refusal)
+    }
+
+    /// Rejects a candidate that changes a file outside the directory that the edit must stay in.
+    fn confined(&self, tree: Tree<'a>) -> Result<Tree<'a>, String> {
+        let root = self.repository.root.trim_matches('/');
+        let is_inside = |path: &str| path.strip_prefix(root).is_some_and(|p| p.starts_with('/'));
+        let is_free = !self.repository.stays_in_root || root.is_empty();
+        match tree.changes.keys().find(|path| !is_free && !is_inside(path)) {
+            Some(path) => Err(format!("{path} is outside the source's directory {root}")),
+            None => Ok(tree),
+        }
     }
 
     /// Writes a change in the first possible place that these searches find.

@@ -1,4 +1,6 @@
-//! Plans commits and creates them in the main source's repository.
+//! Plans commits and creates them in the sources' repositories.
+
+use std::sync::Arc;
 
 use apiserver::{
     CommitFailure, Draft, Failure, GitOpsBackend, Peer, RollbackRequest, WriteRequest,
@@ -7,7 +9,7 @@ use apiserver::{
 use axum::{body::Bytes, http::HeaderMap};
 use futures_util::{FutureExt, future::BoxFuture};
 use git::hook::HookMessage;
-use gitops::PlanMode;
+use gitops::{PlanMode, SourceSync};
 use model::{CommitId, CommitName, MAIN_SOURCE};
 use report::{BranchLine, PlanReport};
 
@@ -26,13 +28,19 @@ impl GitOpsBackend for Backend {
         async move { matches!(answer.await, Ok(Ok(true))) }.boxed()
     }
 
-    fn plan(&self, revision: String, merged: bool) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        self.main_source.plan_revision(revision, merged).boxed()
+    fn plan(
+        &self,
+        source: String,
+        revision: String,
+        merged: bool,
+    ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
+        async move { self.source(&source)?.plan_revision(revision, merged).await }.boxed()
     }
 
-    fn difference(&self, commit: CommitId) -> BoxFuture<'_, Result<PlanReport, Failure>> {
+    fn difference(&self, commit: CommitName) -> BoxFuture<'_, Result<PlanReport, Failure>> {
         async move {
-            let found = self.main_source.difference(&commit, &self.store.view()).await;
+            let found =
+                self.source(&commit.source)?.difference(&commit.id, &self.store.view()).await;
             found.map_err(|e| Failure::unavailable(e.to_string()))
         }
         .boxed()
@@ -55,13 +63,14 @@ impl GitOpsBackend for Backend {
 
     fn compare(
         &self,
+        source: String,
         old: Option<CommitId>,
         new: CommitId,
         pack: Bytes,
         merged: bool,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
         let look = if merged { PlanMode::Merged } else { PlanMode::Drafted };
-        self.main_source.plan_pack(old, new, pack, look).boxed()
+        async move { self.source(&source)?.plan_pack(old, new, pack, look).await }.boxed()
     }
 
     fn rollback(&self, request: RollbackRequest) -> BoxFuture<'_, Result<RollbackReport, Failure>> {
@@ -97,7 +106,9 @@ impl GitOpsBackend for Backend {
         key: model::Key,
     ) -> BoxFuture<'_, Result<Option<serde_json::Value>, Failure>> {
         async move {
-            let found = self.main_source.pushed_manifest(key, &self.store.view()).await;
+            let view = self.store.view();
+            let Some(origin) = view.origin(&key) else { return Ok(None) };
+            let found = self.source(&origin.source)?.pushed_manifest(key, &view).await;
             found.map_err(|e| Failure::unavailable(e.to_string()))
         }
         .boxed()
@@ -109,15 +120,19 @@ impl GitOpsBackend for Backend {
 }
 
 impl Backend {
+    fn source(&self, name: &str) -> Result<Arc<SourceSync>, Failure> {
+        self.nudge.sources.sync_of(&self.main_source, name)
+    }
+
     /// Creates a commit, on the leader: here or through a request to it.
     async fn create_commit(&self, request: WriteRequest) -> Result<CommitId, CommitFailure> {
         let not_now = |why: String| CommitFailure::Unavailable(why);
         let leader = self.store.roles().borrow().leader.clone();
         let commit = if self.store.is_leader() {
-            let main_source = self.main_source.clone();
+            let (main, sources) = (self.main_source.clone(), self.nudge.sources.clone());
             // The task continues if the client disconnects: an unfinished commit would never be
             // applied.
-            let made = tokio::spawn(async move { main_source.commit(request).await });
+            let made = tokio::spawn(async move { sources.commit(&main, request).await });
             made.await.map_err(|e| not_now(e.to_string()))??
         } else {
             let leader = leader.ok_or_else(|| not_now("no leader is elected".to_owned()))?;
@@ -133,7 +148,7 @@ impl Backend {
     async fn draft_commit(&self, request: WriteRequest) -> Result<Draft, CommitFailure> {
         let not_now = |why: String| CommitFailure::Unavailable(why);
         if self.store.is_leader() {
-            return self.main_source.draft(request).await;
+            return self.nudge.sources.draft(&self.main_source, request).await;
         }
         let leader = self.store.roles().borrow().leader.clone();
         let leader = leader.ok_or_else(|| not_now("no leader is elected".to_owned()))?;

@@ -57,7 +57,7 @@ pub(crate) fn router(store: Store, main_source: Arc<SourceSync>, nudge: SyncTrig
         .route(COMMIT_PATH, post(commit))
         .route(DRAFT_PATH, post(draft))
         .layer(DefaultBodyLimit::max(WRITE_BYTES_MAX))
-        .with_state(main_source.clone());
+        .with_state((main_source.clone(), nudge.sources.clone()));
     let rollbacks = Router::new()
         .route(ROLLBACK_PATH, post(rollback))
         .route(SOURCE_ROLLBACK_PATH, post(rollback))
@@ -136,13 +136,13 @@ pub(crate) fn check(peer: Option<&Extension<Peer>>) -> Result<(), Failure> {
 }
 
 async fn commit(
-    State(main_source): State<Arc<SourceSync>>,
+    State((main_source, sources)): State<(Arc<SourceSync>, Arc<Sources>)>,
     peer: Option<Extension<Peer>>,
     Json(request): Json<WriteRequest>,
 ) -> Result<Json<Result<CommitId, CommitFailure>>, Failure> {
     check(peer.as_ref())?;
     // The task continues if the client disconnects: an unfinished commit would never be applied.
-    let made = tokio::spawn(async move { main_source.commit(request).await });
+    let made = tokio::spawn(async move { sources.commit(&main_source, request).await });
     made.await.map(Json).map_err(|e| Failure::internal(e.to_string()))
 }
 
@@ -169,12 +169,12 @@ async fn sync(
 }
 
 async fn draft(
-    State(main_source): State<Arc<SourceSync>>,
+    State((main_source, sources)): State<(Arc<SourceSync>, Arc<Sources>)>,
     peer: Option<Extension<Peer>>,
     Json(request): Json<WriteRequest>,
 ) -> Result<Json<Result<Draft, CommitFailure>>, Failure> {
     check(peer.as_ref())?;
-    Ok(Json(main_source.draft(request).await))
+    Ok(Json(sources.draft(&main_source, request).await))
 }
 
 #[cfg(test)]

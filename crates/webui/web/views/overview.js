@@ -64,11 +64,13 @@ export const overview = {
  * What comes before the newest commit: blocked rollbacks, workloads that are down, freezes, failing sources
  * and servers.
  */
-function notices({ unhealthy = [], freezes = [], sources, log }, commits) {
+function notices({ unhealthy = [], freezes = [], sources, log, running }, commits) {
   const down = unhealthy.filter(({ unavailableSince }) => unavailableSince).slice(0, DOWN_MAX);
   const failing = sources.flatMap(({ name, conditions }) =>
     conditions
       .filter(({ status }) => status === 'False')
+      // A new cluster's repository has no branch until the first push.
+      .filter(({ reason }) => running || reason !== 'ReferenceMissing')
       .map(({ type, reason, message }) => ({
         key: `${name} ${type}`,
         text: `Source ${name}: ${message || reason}`,

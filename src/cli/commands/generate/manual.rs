@@ -14,7 +14,7 @@ const FILES: [(&str, &str); 3] = [
     ("/var/lib/mainstay/agent", "The agent directory."),
     (
         "~/.mainstay",
-        "The default cluster directory, used when neither --dir nor MAINSTAY_DIR is set.",
+        "The default cluster directory, used when neither --dir nor MAINSTAY_DIR is set, unless root runs the packaged server.",
     ),
 ];
 

@@ -10,8 +10,10 @@ use crate::{
 };
 
 /// An example call of each subcommand.
-pub(crate) const EXAMPLES: [&str; 46] = [
+pub(crate) const EXAMPLES: [&str; 51] = [
     "mainstay dev --detach",
+    "mainstay dev status",
+    "mainstay dev url web -n shop",
     "mainstay dev stop --clean",
     "mainstay init --source https://git.example.org/shop.git --detach",
     "mainstay bootstrap https://git.example.org/shop.git --username ci --password-file token",
@@ -24,6 +26,7 @@ pub(crate) const EXAMPLES: [&str; 46] = [
     "mainstay agent join 10.0.0.1:6443 --token abcdef.0123456789abcdef --ca-hash sha256:9f86d0",
     "mainstay agent stop",
     "mainstay token create --for server",
+    "mainstay token list",
     "mainstay keys list",
     "mainstay keys replace --keep-days 90",
     "mainstay keys finish",
@@ -37,7 +40,7 @@ pub(crate) const EXAMPLES: [&str; 46] = [
     "mainstay history --source team-a",
     "mainstay why deployment/web -n shop",
     "mainstay tree",
-    "mainstay wait --commit 9f8e7d6000000000000000000000000000000001 --timeout 5m",
+    "mainstay wait HEAD --timeout 5m",
     "mainstay promote staging",
     "mainstay rollback",
     "mainstay approve --reason \"the old shop is closed\"",
@@ -56,6 +59,8 @@ pub(crate) const EXAMPLES: [&str; 46] = [
     "mainstay vet .",
     "mainstay check",
     "mainstay receive --branch main --warn",
+    "mainstay version",
+    "mainstay completion bash",
     "mainstay generate schemas --to schemas",
 ];
 
@@ -68,7 +73,7 @@ pub(crate) const EXIT_CODES: [(u8, &str); 4] = [
 ];
 
 /// Options that are described once at the top of the page instead of below each subcommand.
-const COMMON: [&str; 2] = ["dir", "output"];
+const COMMON: [&str; 3] = ["kubeconfig", "context", "output"];
 
 /// The text of `docs/reference/cli.md`.
 pub(crate) fn command_line(cli: &Command) -> String {
@@ -93,9 +98,7 @@ pub(crate) fn command_line(cli: &Command) -> String {
 /// Whether an option has the same meaning in every subcommand that queries a cluster.
 fn is_common(argument: &Arg) -> bool {
     let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
-    let is_folder_of_cluster = help.contains("Defaults to ~/.mainstay");
-    COMMON.contains(&argument.get_id().as_str())
-        && (argument.get_id() == "output" || is_folder_of_cluster)
+    COMMON.contains(&argument.get_id().as_str()) || help.contains("instead of a kubeconfig")
 }
 
 /// The example calls of a subcommand with this whole name, without those of the subcommands below

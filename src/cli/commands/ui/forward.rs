@@ -3,7 +3,7 @@
 use axum::{
     body::{Body, to_bytes},
     extract::Request,
-    http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header},
+    http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
 use hyper::upgrade::OnUpgrade;
@@ -11,7 +11,10 @@ use hyper_util::rt::TokioIo;
 
 use crate::{
     apiserver::{BODY_BYTES_MAX, RequestInfo},
-    cli::{Error, Kind, client::Client},
+    cli::{
+        Error, Kind,
+        client::{Client, quoted},
+    },
 };
 
 /// The paths that the web UI needs. `proxy` is excluded, because a page served by a pod would get
@@ -35,7 +38,34 @@ const OWN: [HeaderName; 12] = [
 ];
 
 /// The servers of a cluster, which receive the web UI's requests with the user's credentials.
-pub(super) struct Servers(Client);
+pub(super) struct Servers {
+    client: Client,
+    /// The part of the cluster that the web UI shows, if not all of it.
+    pub(super) scope: Option<Scope>,
+}
+
+/// One namespace, and its own source.
+pub(super) struct Scope {
+    pub(super) namespace: String,
+    pub(super) source: Option<String>,
+}
+
+impl Scope {
+    /// A request of the web UI, limited to this namespace unless it names another.
+    pub(super) fn limit(&self, uri: &Uri) -> Option<Uri> {
+        uri.path().strip_prefix("/mainstay/v1/")?;
+        let pairs = uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+        let pairs = pairs.filter(|pair| self.source.is_none() || *pair != "source=main");
+        let mut pairs: Vec<String> = pairs.map(str::to_owned).collect();
+        for (name, value) in
+            [("namespace=", Some(&self.namespace)), ("source=", self.source.as_ref())]
+        {
+            let is_named = pairs.iter().any(|pair| pair.starts_with(name));
+            pairs.extend(value.filter(|_| !is_named).map(|v| format!("{name}{}", quoted(v))));
+        }
+        format!("{}?{}", uri.path(), pairs.join("&")).parse().ok()
+    }
+}
 
 impl Servers {
     /// Discovers the other servers through the client's server.
@@ -43,7 +73,7 @@ impl Servers {
         match client.find_servers().await {
             // A user who is not allowed to list the servers uses only one.
             Err(error) if error.kind != Kind::Usage => Err(error),
-            _ => Ok(Self(client)),
+            _ => Ok(Self { client, scope: None }),
         }
     }
 
@@ -60,12 +90,15 @@ impl Servers {
             let text = format!("the request body exceeds {BODY_BYTES_MAX} bytes\n");
             return (StatusCode::PAYLOAD_TOO_LARGE, text).into_response();
         };
+        if let Some(limited) = self.scope.as_ref().and_then(|scope| scope.limit(&parts.uri)) {
+            parts.uri = limited;
+        }
         remove_own(&mut parts.headers);
         if let Some(protocol) = protocol {
             parts.headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
             parts.headers.insert(header::UPGRADE, protocol);
         }
-        match self.0.first(hyper::Request::from_parts(parts, body)).await {
+        match self.client.first(hyper::Request::from_parts(parts, body)).await {
             Ok(answer) => joined(answer, browser),
             Err(error) => (StatusCode::BAD_GATEWAY, format!("{error}\n")).into_response(),
         }

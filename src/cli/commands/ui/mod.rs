@@ -23,16 +23,23 @@ use tempfile::NamedTempFile;
 use tokio::net::TcpListener;
 
 use self::{
-    forward::Servers,
+    forward::{Scope, Servers},
     guard::{Guard, Verdict},
 };
-use crate::cli::{Error, client::access::Access, daemon::machine, output};
+use crate::cli::{
+    Error,
+    client::{access::Access, scope::Namespaces},
+    daemon::machine,
+    output,
+};
 
 /// Open the cluster's web UI in a browser
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     #[command(flatten)]
     access: Access,
+    #[command(flatten)]
+    namespaces: Namespaces,
     /// Port on 127.0.0.1. Defaults to a free port
     #[arg(long)]
     port: Option<u16>,
@@ -42,7 +49,13 @@ pub(crate) struct Command {
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
-    let servers = Servers::of(command.access.client()?).await?;
+    let client = command.access.client()?;
+    let namespace = command.namespaces.select(&client).await?;
+    let mut servers = Servers::of(client).await?;
+    servers.scope = namespace.map(|(namespace, status)| Scope {
+        namespace,
+        source: status.own_source.map(|own| own.name),
+    });
     let taken = |e: std::io::Error| {
         Error::yours(format!(
             "cannot listen on 127.0.0.1:{}: {e}",

@@ -22,7 +22,7 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use crate::{
     cli::{
         Common, Error,
-        client::Client,
+        client::{Client, scope::ObjectNamespace},
         output,
         output::{progress::Progress, text},
     },
@@ -100,12 +100,25 @@ enum VolumeSubcommand {
 struct ClaimArgs {
     /// Name of the PersistentVolumeClaim
     claim: String,
-    /// Namespace of the PVC
-    #[arg(short, long, default_value = "default")]
-    namespace: String,
+    #[command(flatten)]
+    namespace: ObjectNamespace,
 }
 
 impl ClaimArgs {
+    /// The client, and the PVC in the namespace of the flag or the context.
+    fn open(&self, common: &Common) -> Result<(Client, ClaimName), Error> {
+        let client = Client::find(common)?;
+        let namespace = self.namespace.name(&client).to_owned();
+        Ok((client, ClaimName { claim: self.claim.clone(), namespace }))
+    }
+}
+
+struct ClaimName {
+    claim: String,
+    namespace: String,
+}
+
+impl ClaimName {
     fn matches(&self, line: &ClaimLine) -> bool {
         line.claim == self.claim && line.namespace == self.namespace
     }
@@ -122,17 +135,19 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
             output::print(common.output, &lines, |lines| text::claims(lines))
         }
         VolumeSubcommand::Backup { claim, to, recipients, common } => {
-            backup(&Client::find(common)?, claim, to, recipients).await
+            let (client, claim) = claim.open(common)?;
+            backup(&client, &claim, to, recipients).await
         }
         VolumeSubcommand::Restore { claim, from, age_key, common } => {
-            let client = Client::find(common)?;
-            let path = restore_path(find(&list(&client).await?, claim)?)?;
+            let (client, claim) = claim.open(common)?;
+            let path = restore_path(find(&list(&client).await?, &claim)?)?;
             let pieces = archive::pieces(archive::open(from, age_key.as_deref())?);
             let size = from.metadata().ok().map(|meta| meta.len());
             client.put_stream(&path, pieces, &Progress::copy("sent", size)).await
         }
         VolumeSubcommand::Undelete { claim, id, common } => {
-            undelete(&Client::find(common)?, claim, id.as_deref()).await
+            let (client, claim) = claim.open(common)?;
+            undelete(&client, &claim, id.as_deref()).await
         }
     }
 }
@@ -141,7 +156,7 @@ async fn list(client: &Client) -> Result<Vec<ClaimLine>, Error> {
     client.get("/mainstay/v1/volumes").await
 }
 
-fn find<'a>(lines: &'a [ClaimLine], claim: &ClaimArgs) -> Result<&'a ClaimLine, Error> {
+fn find<'a>(lines: &'a [ClaimLine], claim: &ClaimName) -> Result<&'a ClaimLine, Error> {
     let found = lines.iter().find(|line| claim.matches(line) && !line.is_deleted());
     found.ok_or_else(|| {
         let hint =
@@ -152,7 +167,7 @@ fn find<'a>(lines: &'a [ClaimLine], claim: &ClaimArgs) -> Result<&'a ClaimLine, 
 
 async fn backup(
     client: &Client,
-    claim: &ClaimArgs,
+    claim: &ClaimName,
     to: &Path,
     recipients: &[String],
 ) -> Result<(), Error> {
@@ -203,7 +218,7 @@ fn restore_path(line: &ClaimLine) -> Result<String, Error> {
     Ok(format!("{}?namespace={namespace}&claim={claim}", folder(line)?))
 }
 
-async fn undelete(client: &Client, claim: &ClaimArgs, id: Option<&str>) -> Result<(), Error> {
+async fn undelete(client: &Client, claim: &ClaimName, id: Option<&str>) -> Result<(), Error> {
     let lines = list(client).await?;
     let (deleted, name) = (choose(&lines, claim, id)?, claim.name());
     let has_data = |line: &&ClaimLine| !line.is_deleted() && !line.folder.is_empty();
@@ -233,7 +248,7 @@ async fn undelete(client: &Client, claim: &ClaimArgs, id: Option<&str>) -> Resul
 /// Selects the trash entry that the user requested.
 fn choose<'a>(
     lines: &'a [ClaimLine],
-    claim: &ClaimArgs,
+    claim: &ClaimName,
     id: Option<&str>,
 ) -> Result<&'a ClaimLine, Error> {
     let deleted = lines.iter().filter(|line| claim.matches(line) && line.is_deleted());
@@ -307,7 +322,7 @@ mod tests {
             deleted_at,
             ..ClaimLine::default()
         };
-        let claim = ClaimArgs { claim: "data".to_owned(), namespace: "shop".to_owned() };
+        let claim = ClaimName { claim: "data".to_owned(), namespace: "shop".to_owned() };
         let lines = [
             line("shop", "live", None),
             line("other", "foreign", Some(3)),

@@ -9,7 +9,7 @@ use git::Delivery;
 use kinds::UnpushedCommit;
 use leader::{PushEnd, Verdict, WriteKind, WriteWork, Writer};
 use model::CommitId;
-use state::{MAIN_SOURCE, View};
+use state::View;
 use tokio::time::{Instant, timeout_at};
 
 use super::{of_git, unavailable};
@@ -56,7 +56,7 @@ impl SourceSync {
     where
         F: Future<Output = Result<Option<LocalCommit>, CommitFailure>>,
     {
-        let mut writer = Writer::new(self.tip().await?, kind);
+        let mut writer = Writer::new(&self.name, self.tip().await?, kind);
         let (mut views, mut shown_by) = (self.store.views(), Instant::now());
         loop {
             let view = views.borrow_and_update().clone();
@@ -115,8 +115,8 @@ impl SourceSync {
                 return Err(CommitFailure::Refused(problems));
             }
         }
-        let is_on_head = view.head().is_some_and(|head| head.commit == *parent);
-        let base = unpushed::base(view, MAIN_SOURCE).filter(|_| is_on_head);
+        let is_on_head = view.head_of(&self.name).is_some_and(|head| head.commit == *parent);
+        let base = unpushed::base(view, &self.name).filter(|_| is_on_head);
         let (base, id) = (base.unwrap_or_else(|| parent.clone()), commit.id.clone());
         let delivery =
             self.in_repository(view, move |r| r.mirror.deliver(&base, &id, remote_timeout(kind)));
@@ -172,7 +172,7 @@ impl SourceSync {
         match self.sync_locked(within).await {
             Ok(_) => self.tip().await,
             Err(Error::Git(missing @ git::Error::Missing { .. }))
-                if self.store.view().head().is_none() =>
+                if self.store.view().head().is_none() && self.is_main() =>
             {
                 let mirror = self.mirror.clone();
                 let unborn = tokio::task::spawn_blocking(move || mirror.is_unborn(within)).await;

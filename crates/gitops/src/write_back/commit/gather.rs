@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use apiserver::{CommitFailure, WriteRequest, adoptable};
 use delivery::{freeze, intake, intake::Facts, side_effects};
 use git::Message;
-use kinds::{Commit, CommitSpec, Freeze, GitSourceSpec};
+use kinds::{CommitSpec, Freeze, GitSourceSpec};
 use model::{FileChanges, Key, Object, Problem, Timestamp};
 use render::{
     PathContent,
@@ -27,6 +27,8 @@ pub(crate) struct EditBase<'a> {
     pub(crate) reader: &'a git::Reader,
     pub(crate) known: &'a RenderedCommit,
     pub(crate) view: &'a View,
+    /// The name of the source.
+    pub(crate) source: &'a str,
     pub(crate) spec: &'a GitSourceSpec,
     /// The keys that decrypt sealed files, and the recipients of new ones.
     pub(crate) keyring: &'a Keyring,
@@ -127,16 +129,18 @@ impl<'g> Draft<'g> {
     /// would be accepted.
     fn add(&mut self, request: &WriteRequest) -> Result<(), CommitFailure> {
         let edit_base = self.edit_base;
-        let EditBase { known, view, spec, now, .. } = *edit_base;
+        let EditBase { known, view, source, spec, now, .. } = *edit_base;
         let edit = |found: Option<&Object>| change(request, found, view);
-        let (mut made, change) = rewrite(edit_base, MAIN_SOURCE, &self.now, &request.key, edit)?;
+        // A base outside the directory may belong to other sources too.
+        let stays_in_root = source != MAIN_SOURCE;
+        let (mut made, change) = rewrite(edit_base, stays_in_root, &self.now, &request.key, edit)?;
         made.changed.insert(request.key.clone());
         let line = message::Line::of(request, &change);
         let lines = [self.lines.as_slice(), std::slice::from_ref(&line)].concat();
         let facts = Facts {
             per_commit: Default::default(),
             commit: known.commit().clone(),
-            spec: CommitSpec { source: MAIN_SOURCE.to_owned(), ..CommitSpec::default() },
+            spec: CommitSpec { source: source.to_owned(), ..CommitSpec::default() },
             trailers: message::message(&lines, made.manifests.is_empty()).trailers,
             seen_at: now,
         };
@@ -174,12 +178,12 @@ impl<'g> Draft<'g> {
 /// that edit.
 fn rewrite(
     edit_base: &EditBase<'_>,
-    source: &str,
+    stays_in_root: bool,
     now: &Rewritten,
     key: &Key,
     edit: impl FnOnce(Option<&Object>) -> Result<edit::Edit, CommitFailure>,
 ) -> Result<(Rewritten, edit::Edit), CommitFailure> {
-    let EditBase { known, view, spec, .. } = *edit_base;
+    let EditBase { known, view, source, spec, .. } = *edit_base;
     let refused = |problem: Problem| CommitFailure::Refused(vec![problem]);
     let kinds = intake::kinds(view, source, &now.manifests);
     let options = intake::options(view, source);
@@ -187,6 +191,7 @@ fn rewrite(
         options: &options,
         kinds: &kinds,
         root: &spec.path,
+        stays_in_root,
         find: &|path| edit_base.find(path),
         is_plain: &|path| known.is_plain(path),
         readers: &|path| known.readers(path),
@@ -204,12 +209,11 @@ fn rewrite(
 /// The file changes that make one edit to an object of a source.
 pub(crate) fn edit_object(
     edit_base: &EditBase<'_>,
-    source: &str,
     key: &Key,
     edit: &edit::Edit,
 ) -> Result<FileChanges, CommitFailure> {
     let now = Rewritten::nothing(edit_base.known.manifests().clone());
-    let (made, _) = rewrite(edit_base, source, &now, key, |_| Ok(edit.clone()))?;
+    let (made, _) = rewrite(edit_base, false, &now, key, |_| Ok(edit.clone()))?;
     Ok(made.files.into_iter().map(|(path, content)| (path, content.into())).collect())
 }
 
@@ -323,7 +327,7 @@ fn with_rest(now: &Value, before: &Value) -> Value {
 /// The author of the last change to an object, and its commit.
 fn last_author(view: &View, key: &Key) -> String {
     let Some(origin) = view.origin(key) else { return "another commit".to_owned() };
-    let commit = view.get::<Commit>("", origin.commit.as_str());
+    let commit = view.commit_of(&origin.source, &origin.commit);
     let author = commit.map_or("somebody", |commit| commit.spec.author.as_str());
     format!("{author} (commit {})", origin.commit.short())
 }

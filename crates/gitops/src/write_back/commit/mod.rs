@@ -9,6 +9,7 @@ mod gather;
 mod message;
 mod plaintext_file;
 pub(crate) mod queue;
+mod unit;
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -134,7 +135,7 @@ impl SourceSync {
     pub async fn draft(&self, request: WriteRequest) -> Result<Draft, CommitFailure> {
         self.may_write()?;
         let (view, request) = (self.store.view(), class::with_scopes(request));
-        let base = Writer::new(self.tip().await?, class::kind(&request)).base(&view)?;
+        let base = Writer::new(&self.name, self.tip().await?, class::kind(&request)).base(&view)?;
         let drafted = move |edit_base: &EditBase<'_>| {
             let gathered = gather(edit_base, &[request]);
             if let Some(WriteOutcome::Refused(why)) = gathered.outcomes.into_iter().next() {

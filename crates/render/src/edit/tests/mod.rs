@@ -89,6 +89,7 @@ impl Files {
             find: &|path| crate::Files::find(&mut self.held(), path),
             is_plain: &|path| is_plain(&layout, path),
             readers: &|path| readers.get(path).cloned().unwrap_or_default(),
+            stays_in_root: false,
             new_file: &|value| Ok(new_file(&kinds, value)),
         };
         rewrite(&repository, &Rewritten::nothing(manifests), &Key::parse(key).unwrap(), edit)

@@ -1,8 +1,11 @@
 //! `mainstay dev`: a whole cluster in one process, with a repository of its own.
 
+mod url;
+
 use std::{
     ffi::OsString,
     fs,
+    io::IsTerminal,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
@@ -13,7 +16,7 @@ use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use super::{kubeconfig, seal, server::reachable};
+use super::{kubeconfig, preflight, seal, server::reachable};
 use crate::{
     agent,
     agent::Agent,
@@ -22,13 +25,14 @@ use crate::{
         node_status::pressure::Signal,
     },
     cli::{
-        Error,
+        Error, Format,
+        client::Client,
         daemon::{background, background::PidFile, machine, server_pages},
         output,
     },
     config::{
-        AGENT_METRICS_PORT, API_PORT, NetworkConfig, SERVER_METRICS_PORT, ServerConfig,
-        SourceConfig, WritesConfig,
+        AGENT_METRICS_PORT, API_PORT, AgentConfig, NetworkConfig, SERVER_METRICS_PORT,
+        ServerConfig, SourceConfig, WritesConfig,
     },
     daemon::{address, metrics, renewal, server_files::admin_leaf},
     git, ingress,
@@ -130,6 +134,20 @@ impl From<Writes> for WritesConfig {
 /// The subcommands of `mainstay dev`.
 #[derive(Subcommand, Debug)]
 enum DevSubcommand {
+    /// Show whether the cluster is running, and its addresses; exit 1 if it is not running
+    Status {
+        /// Output format
+        #[arg(short, long, value_enum, default_value = "text")]
+        output: Format,
+    },
+    /// Print the URLs at which this host reaches a Service
+    Url {
+        /// Name of the Service
+        service: String,
+        /// Namespace of the Service
+        #[arg(short, long, default_value = "default")]
+        namespace: String,
+    },
     /// Stop the cluster; its containers keep running unless --clean is given
     Stop {
         /// Also remove the containers, network, rules and directory
@@ -170,9 +188,17 @@ impl Endpoints {
 }
 
 pub(crate) fn run(command: &Command) -> Result<(), Error> {
-    let dir = crate::cli::cluster_dir(command.dir.as_deref())?;
-    match command.subcommand {
-        Some(DevSubcommand::Stop { clean }) => stop(command, &dir, clean),
+    let dir = crate::cli::directories::of_dev(command.dir.as_deref())?;
+    if command.subcommand.is_none() {
+        check_start(command, &dir)?;
+    }
+    match &command.subcommand {
+        Some(DevSubcommand::Stop { clean }) => stop(command, &dir, *clean),
+        Some(DevSubcommand::Status { output }) => status(&dir, *output),
+        Some(DevSubcommand::Url { service, namespace }) => {
+            let client = Client::in_directory(&dir)?;
+            machine::runtime()?.block_on(url::print(&client, namespace, service))
+        }
         None if command.detach => {
             let mut args: Vec<OsString> = vec!["dev".into(), "--dir".into(), dir.clone().into()];
             args.extend(["--docker".into(), command.docker.clone().into()]);
@@ -192,13 +218,54 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
             for (option, port) in ports {
                 args.extend(port.iter().flat_map(|port| [option.into(), port.to_string().into()]));
             }
-            background::detach(&dir, "dev.log", &args)
+            background::detach(&dir, "dev.log", &args)?;
+            output::say(&next_steps(&dir, command.source.as_deref()));
+            Ok(())
         }
         None => {
             let ran = machine::runtime()?.block_on(foreground(command, &dir));
             ran.map_err(|e| Error::ours(format!("{e:#}")))
         }
     }
+}
+
+/// Fails if the cluster is already running, or if this host cannot run it.
+fn check_start(command: &Command, dir: &Path) -> Result<(), Error> {
+    if let Some(pid) = background::running(&dir.join(PID)) {
+        let text = format!("a cluster is already running in {} (process {pid})", dir.display());
+        return Err(
+            Error::yours(text).hint("see `mainstay dev status`, or run `mainstay dev stop`")
+        );
+    }
+    let (docker, address) = (Some(command.docker.clone()), Some(address::own_address()));
+    preflight::require(dir, &AgentConfig { docker, address, ..AgentConfig::default() })
+}
+
+fn next_steps(dir: &Path, source: Option<&str>) -> String {
+    let dir = dir.display();
+    let repository = source.map_or_else(|| format!("{dir}/repo.git"), str::to_owned);
+    format!(
+        "The cluster is running. Next steps:\n  git clone {repository} site    # push manifests to deploy them\n  \
+         export KUBECONFIG={dir}/kubeconfig\n  mainstay ui"
+    )
+}
+
+fn status(dir: &Path, format: Format) -> Result<(), Error> {
+    if background::running(&dir.join(PID)).is_none() {
+        let text = format!("no cluster is running in {}", dir.display());
+        return Err(Error::no(text).hint("start it with `mainstay dev --detach`"));
+    }
+    let bytes = fs::read(dir.join("endpoints.json")).unwrap_or_default();
+    let endpoints: Endpoints = serde_json::from_slice(&bytes).map_err(|_| {
+        Error::no("the cluster is starting").hint(format!("see {}", dir.join("dev.log").display()))
+    })?;
+    output::print(format, &endpoints, |Endpoints { api, ingress, metrics, .. }| {
+        let dir = dir.display();
+        format!(
+            "cluster:     running\ndirectory:   {dir}\nkubeconfig:  {dir}/kubeconfig\nAPI:         {api}\n\
+             Ingress:     {ingress}\nmetrics:     {metrics}\n"
+        )
+    })
 }
 
 async fn foreground(command: &Command, dir: &Path) -> anyhow::Result<()> {
@@ -277,6 +344,9 @@ async fn foreground(command: &Command, dir: &Path) -> anyhow::Result<()> {
     let text = serde_json::to_string(&endpoints)?;
     write_private(&dir.join("endpoints.json"), text.as_bytes())?;
     output::write(format!("{text}\n").as_bytes())?;
+    if std::io::stderr().is_terminal() {
+        output::say(&next_steps(dir, command.source.as_deref()));
+    }
     tracing::info!(event = "ready", dir = %dir.display(), api = endpoints.api);
 
     let failed = tokio::select! {
