@@ -145,3 +145,27 @@ fn bootstrap_over_ssh_reports_missing_keys_then_succeeds() {
         git(&repository, &["for-each-ref"]).contains("refs/heads/mainstay/status")
     });
 }
+
+/// Without root, the same commands fail for that reason.
+#[test]
+fn commands_that_run_pods_fail_before_they_create_anything_without_docker() {
+    let temp = tempfile::tempdir().unwrap();
+    let config = format!("docker: {}\n", temp.path().join("none.sock").display());
+    std::fs::write(temp.path().join("agent.yaml"), config).unwrap();
+    for line in [
+        "dev --detach --docker none.sock",
+        "agent join 127.0.0.1:1 --token a --discovery-token-ca-cert-hash b --config agent.yaml",
+        "init --source file:///none --branch main --detach --agent --agent-dir a --agent-config agent.yaml",
+    ] {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_mainstay"));
+        command.args(line.split(' ')).args(["--dir", "made"]).current_dir(temp.path());
+        let output = command.output().unwrap();
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{line}: {text}");
+        assert!(
+            text.contains("cannot connect to Docker") || text.contains("requires root"),
+            "{text}"
+        );
+        assert!(!temp.path().join("made").exists(), "{line}");
+    }
+}

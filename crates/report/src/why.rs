@@ -194,9 +194,7 @@ fn finalizers(view: &View, object: &Object, steps: &mut Vec<WhyStep>) {
     let mut all = vec![object];
     if object.key().is::<Namespace>() {
         all.extend(
-            view.stored_kinds()
-                .into_iter()
-                .flat_map(|kind| view.of_kind(&kind, Some(&object.key().name))),
+            view.stored_kinds().flat_map(|kind| view.of_kind(&kind, Some(&object.key().name))),
         );
     } else if let Some(definition) = object.view::<CustomResourceDefinition>() {
         let kind = GroupKind::new(&definition.spec.group, &definition.spec.names.kind);

@@ -280,3 +280,13 @@ proptest! {
         prop_assert_eq!(world.full_pass(), Vec::<String>::new());
     }
 }
+
+#[test]
+fn agent_of_a_network_plugin_gets_no_pods() {
+    let mut world = world(&["a", "b"]);
+    let mut set = daemon("flannel/flannel:v0.26.1", json!({}));
+    set["spec"]["template"]["spec"]["hostNetwork"] = true.into();
+    world.put(set);
+    world.roll();
+    assert_eq!((running(&world), counts(&world)), (BTreeMap::new(), [0; 6]));
+}
