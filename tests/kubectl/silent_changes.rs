@@ -154,3 +154,20 @@ fn generated_config_map_stays_until_its_job_is_gone() {
     world.kubectl(0, "kubectl", &["delete", "job", "now"]).unwrap();
     world.until("the unused one is deleted", || levels() == "c");
 }
+
+#[test]
+fn rollout_undo_cannot_detach_a_deployment_from_its_generator() {
+    let Some(world) = world(1) else { return };
+    let web = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 0, \
+               selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: \
+               [{name: c, image: none, envFrom: [{configMapRef: {name: settings}}]}]}}}}";
+    fs::create_dir(world.work().join("app")).unwrap();
+    fs::write(world.work().join("app/web.yaml"), web).unwrap();
+    for level in ["a", "b"] {
+        let generator =
+            format!("configMapGenerator: [{{name: settings, literals: [LEVEL={level}]}}]");
+        world.rolls_out("app/kustomization.yaml", &format!("resources: [web.yaml]\n{generator}\n"));
+    }
+    let error = world.kubectl(0, "kubectl", &["rollout", "undo", "deployment/web"]).unwrap_err();
+    assert!(error.contains("is an earlier version of settings"), "{error}");
+}

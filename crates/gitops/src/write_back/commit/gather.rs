@@ -153,7 +153,11 @@ impl<'g> Draft<'g> {
         let may_release = request.after.is_none() && !class::is_from_helm(request);
         let released = may_release.then(|| side_effects::released_workload(view, &request.key));
         let lost = || side_effects::lost_claims(view, &request.key, &candidate.wanted);
-        if let Some(why) = released.flatten().or_else(lost) {
+        let outdated = || {
+            let (before, after) = request.before.as_ref().zip(request.after.as_ref())?;
+            side_effects::outdated_generated_name(view, &request.key, before, after)
+        };
+        if let Some(why) = released.flatten().or_else(lost).or_else(outdated) {
             return Err(CommitFailure::Forbidden(why));
         }
         if let Some(hold) = candidate.held.as_ref().filter(|_| !request.key.is::<Freeze>()) {
