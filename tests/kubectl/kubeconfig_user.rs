@@ -158,6 +158,10 @@ fn only_operational_writes_work_with_read_only_credentials() {
     ann.runs("kubectl scale deployment web --replicas=3", 0, "scaled");
     ann.runs("kubectl get deployment web -o jsonpath={.spec.replicas}", 0, "3");
     ann.runs("mainstay status", 0, "is applied but not pushed yet");
+    // The clone cannot have the applied commit.
+    ann.team.pulls();
+    fs::write(ann.clone_dir().join("one.yaml"), map("one", "team", "second")).unwrap();
+    ann.runs("mainstay diff --merged", 1, "~ ConfigMap team/one");
 }
 
 /// The base belongs to every unit, so a write must change only the unit's own directory.
@@ -200,4 +204,8 @@ fn namespace_in_the_main_source_has_its_own_history_and_wait() {
     ann.runs(&format!("mainstay wait {commit:.7}"), 0, "is healthy in namespace team");
     ann.runs("mainstay history", 0, "team.yaml");
     ann.runs("mainstay rollback", 2, "has no source of its own");
+    ann.team.world.pushes("bank.yaml", &format!("{BANK}{}vault: 1\n", deployment("bank", 1, "a")));
+    let rejected = ann.team.world.git(&["rev-parse", "main"]);
+    ann.runs(&format!("mainstay wait {}", rejected.trim()), 1, "was rejected");
+    ann.runs("kubectl create configmap new", 1, "in source main: ask an administrator");
 }

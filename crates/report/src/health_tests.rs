@@ -220,6 +220,8 @@ fn explained(cluster: &Cluster, path: &str) -> String {
 #[test]
 fn why_names_the_finalizers_that_hold_a_namespace() {
     let mut cluster = cluster();
+    cluster
+        .put(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "shop" } }));
     let mut held = claim();
     held["metadata"]["finalizers"] = json!(["backup.example/copy"]);
     cluster.put(&held);

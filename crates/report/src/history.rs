@@ -62,6 +62,9 @@ pub struct CommitLine {
     /// The rollback that waits for a person to decide, if the rollout failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_rollback: Option<BlockedRollback>,
+    /// For an applied commit that is not pushed yet: the pushed commit that it is based on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pushed_base: Option<String>,
 }
 
 /// Every commit of a source that the cluster has seen, the newest first.
@@ -112,6 +115,7 @@ fn line(id: &CommitId, commit: &Commit, running: bool) -> CommitLine {
         parents: spec.parents.clone(),
         steps: steps(commit),
         failure: status.failure.clone(),
+        pushed_base: status.unpushed.as_ref().filter(|_| running).map(|all| all.base.clone()),
         blocked_rollback: status.pending_rollback().cloned(),
     }
 }

@@ -72,7 +72,11 @@ pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -
         (_, Some(head)) => report_of(head, WaitOutcome::Pending),
         (Some(wanted), None) => report_of(wanted, WaitOutcome::Pending),
         (None, None) => WaitReport {
-            message: format!("{} has not been seen at the source yet", commit.id.short()),
+            message: format!(
+                "{} has not been seen at the source yet{}",
+                commit.id.short(),
+                sync_failure(view, &commit.source)
+            ),
             ..WaitReport::default()
         },
     };
@@ -263,4 +267,12 @@ pub(super) fn unsettled_line(view: &View, object: &Object) -> String {
         }
     }
     line
+}
+
+/// Why a source cannot take in new commits, as the end of a sentence; empty if it can.
+fn sync_failure(view: &View, source: &str) -> String {
+    let source = view.get::<kinds::GitSource>("", source);
+    let mut conditions = source.iter().flat_map(|source| &source.status.conditions);
+    let failing = conditions.find(|c| c.type_ == "SourceReady" && c.status == "False");
+    failing.map(|c| format!(", which cannot be synced: {}", c.message)).unwrap_or_default()
 }

@@ -242,7 +242,11 @@ fn warnings(view: &View, object: &Object, steps: &mut Vec<WhyStep>) {
 /// The line of the file, the commit and its author.
 pub(super) fn origin(view: &View, object: &Object, steps: &mut Vec<WhyStep>) {
     let Some(origin) = view.origin(object.key()) else {
-        let says = "not defined in the repository; created in the cluster";
+        let says = if object.is_terminating() {
+            "not defined in the repository; being deleted"
+        } else {
+            "not defined in the repository; created in the cluster"
+        };
         steps.push(step("origin", name(object), says));
         return;
     };

@@ -321,7 +321,7 @@ fn refusal(answer: &Answer) -> Error {
             Some("the credentials are invalid or have expired; log in again")
         }
         StatusCode::FORBIDDEN if message.contains(" path \"/mainstay/") => Some(
-            "with a role in only one namespace, name it with -n; some commands need a ClusterRole for this path",
+            "in your own namespace (-n), reports need the role view, and diff, plan and rollback need edit; everything else needs a ClusterRole with this path in nonResourceURLs",
         ),
         _ => None,
     };

@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use crate::{
     cli::{
         Common, Error,
-        client::{Client, quoted, revision, scope::SourceArgs},
+        client::{
+            Client, quoted, revision,
+            scope::{Selection, SourceArgs},
+        },
         daemon::machine,
         output,
         output::annotations::Annotations,
@@ -56,13 +59,7 @@ enum ChangeSource {
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let client = Client::find(&command.common)?;
     let selection = command.source.select(&client).await?.whole()?;
-    let running = if selection.name() == MAIN_SOURCE {
-        let status: ClusterStatus = client.get("/mainstay/v1/status").await?;
-        status.running.map(|running| running.commit)
-    } else {
-        let lines = revision::history(&client, &selection).await?;
-        lines.into_iter().find(|line| line.running).map(|line| line.commit)
-    };
+    let running = pushed_commit(&client, &selection).await?;
     let (running, source) = (running.as_deref().and_then(CommitId::parse), selection.query());
     let merged = command.merged;
     let report: PlanReport = match find(command, running.as_ref())? {
@@ -88,6 +85,22 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         (n, _) => {
             Err(Error::yours(format!("the changes would be rejected: {}", count_of(n, "problem"))))
         }
+    }
+}
+
+/// The applied commit, or the pushed commit below it: a clone cannot have unpushed commits.
+async fn pushed_commit(client: &Client, source: &Selection) -> Result<Option<String>, Error> {
+    match revision::history(client, source).await {
+        Ok(lines) => {
+            let running = lines.into_iter().find(|line| line.running);
+            Ok(running.map(|line| line.pushed_base.unwrap_or(line.commit)))
+        }
+        // A role may allow only the paths of the status and of the comparison.
+        Err(_) if source.name() == MAIN_SOURCE => {
+            let status: ClusterStatus = client.get("/mainstay/v1/status").await?;
+            Ok(status.running.map(|running| running.commit))
+        }
+        Err(error) => Err(error),
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
         daemon::{background, machine},
         output,
     },
-    config::{AgentConfig, STATUS_COMMITS_MAX, ServerConfig, SourceConfig},
+    config::{AgentConfig, NetworkConfig, STATUS_COMMITS_MAX, ServerConfig, SourceConfig},
     controllers::cluster::{
         token,
         token::{Role, Token},
@@ -23,6 +23,7 @@ use crate::{
         server_files::{self, CONFIG, admin_leaf},
     },
     kinds::GitReference,
+    model::Cidr,
     pki::{Ca, KeyFiles, private_dir, write_private},
     server::{OWN_BRANCH, PKI, Setup, check_settings, check_source, own_branch, server_leaf},
     state::Command,
@@ -117,7 +118,7 @@ pub(crate) fn init(command: &Init) -> Result<(), Error> {
     if let Some(range) = &command.service_cidr {
         config.network.service_cidr.clone_from(range);
     }
-    config.network.cluster("").map_err(Error::yours)?;
+    check_ranges(&config.network)?;
     if config.source.url.is_empty() {
         let text = "no source repository specified";
         return Err(Error::yours(text).hint("--source https://git.example.com/team/cluster.git"));
@@ -127,6 +128,18 @@ pub(crate) fn init(command: &Init) -> Result<(), Error> {
     let node = command.agent.then(|| local_node(command, &config)).transpose()?;
     let parts = begin(&dir, &config, command.server.detach)?;
     node.map_or(Ok(()), |(dir, node)| agent::join_locally(&dir, node, &parts))
+}
+
+/// Rejects address ranges that are invalid or overlap; they cannot be changed later.
+fn check_ranges(network: &NetworkConfig) -> Result<(), Error> {
+    let cluster = network.cluster("").map_err(Error::yours)?;
+    let pods = Cidr::around(cluster.pod_base, cluster.pod_prefix);
+    let services = Cidr::around(cluster.service_base, cluster.service_prefix);
+    if !pods.overlaps(services) {
+        return Ok(());
+    }
+    let text = format!("the pod range {pods} overlaps the Service range {services}");
+    Err(Error::yours(text).hint("choose another --pod-network-cidr or --service-cidr"))
 }
 
 /// The directory and the configuration of the agent on this host, checked before anything is
@@ -253,5 +266,13 @@ mod tests {
         };
         assert!(has_hint("url: ftp://git.test/a"));
         assert!(!has_hint("{url: /srv/a.git, fetchSeconds: 0}"));
+    }
+
+    #[test]
+    fn pod_range_must_not_overlap_the_service_range() {
+        let with =
+            |range: &str| NetworkConfig { pod_cidr: range.into(), ..NetworkConfig::default() };
+        check_ranges(&with("10.50.0.0/16")).unwrap();
+        assert!(check_ranges(&with("10.96.0.0/16")).unwrap_err().message.contains("overlaps"));
     }
 }

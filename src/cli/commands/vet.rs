@@ -76,6 +76,10 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
     }
     match report.problems.len() {
         0 => Ok(()),
+        n if report.problems.iter().any(|one| one.message.contains("add a Namespace")) => {
+            Err(Error::no(count_of(n, "problem"))
+                .hint("if another source defines the namespace, name it with --live-namespace"))
+        }
         n => Err(Error::no(count_of(n, "problem"))),
     }
 }

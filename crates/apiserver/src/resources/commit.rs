@@ -110,7 +110,31 @@ async fn push(
     let request =
         WriteRequest { key: key.clone(), before, after, author: author.clone(), via, adopt: false };
     let made = api.backend.commit(request).await;
+    let made = made.map_err(|why| without_foreign_problems(&api.view(), ask, &key, why));
     made.map_err(|why| failure(&ask.info, &key, &author, from, why))
+}
+
+/// Leaves out the problems of a rejected commit that blocks the write, for a user who is not
+/// allowed to read the commits of that source. They follow a first problem that has no file.
+fn without_foreign_problems(
+    view: &View,
+    ask: &ParsedRequest,
+    key: &Key,
+    why: CommitFailure,
+) -> CommitFailure {
+    let source = view.origin(key).map_or(state::MAIN_SOURCE, |origin| origin.source.as_str());
+    match why {
+        CommitFailure::Refused(mut problems)
+            if problems.len() > 1
+                && problems[0].file.is_empty()
+                && !crate::authz::can_see_source(view, &ask.user, source) =>
+        {
+            problems.truncate(1);
+            problems[0].message += &format!(" (in source {source}: ask an administrator)");
+            CommitFailure::Refused(problems)
+        }
+        other => other,
+    }
 }
 
 /// Writes changes to an object's bookkeeping fields; returns the object with these changes.

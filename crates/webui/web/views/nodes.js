@@ -29,7 +29,10 @@ export function nodeTable(list) {
     caption: 'Nodes',
     hidden: true,
     columns: [['Node', 'whole'], 'State', ['CPU', 'amount'], ['Memory', 'amount'], ['Pods', 'amount']],
-    empty: 'No nodes have joined yet.',
+    // The status of a namespace has neither servers nor nodes.
+    empty: cluster.overview?.status.log.server
+      ? 'No nodes have joined yet.'
+      : 'Nodes are not shown for a single namespace.',
     rows: list.map((node) => ({
       key: node.name,
       cells: [h('a', { href: hrefs.node(node.name) }, node.name), nodeState(node), ...amounts(node)],

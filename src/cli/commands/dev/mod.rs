@@ -237,8 +237,17 @@ fn check_start(command: &Command, dir: &Path) -> Result<(), Error> {
             Error::yours(text).hint("see `mainstay dev status`, or run `mainstay dev stop`")
         );
     }
+    let dns = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, crate::kinds::DNS_LISTEN_PORT));
+    let is_node = dns.is_err_and(|e| e.kind() == std::io::ErrorKind::AddrInUse);
     let (docker, address) = (Some(command.docker.clone()), Some(address::own_address()));
-    preflight::require(dir, &AgentConfig { docker, address, ..AgentConfig::default() })
+    preflight::require(dir, &AgentConfig { docker, address, ..AgentConfig::default() })?;
+    if is_node {
+        let port = crate::kinds::DNS_LISTEN_PORT;
+        let text = format!("port {port} is in use: this host probably runs another cluster's pods");
+        return Err(Error::yours(text)
+            .hint("stop it with `mainstay dev stop --dir DIR` or `mainstay agent stop`"));
+    }
+    Ok(())
 }
 
 fn next_steps(dir: &Path, source: Option<&str>) -> String {
