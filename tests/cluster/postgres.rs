@@ -223,6 +223,9 @@ fn postgresql_loses_no_acknowledged_row_in_rollbacks_and_a_rebuild() {
     until("status says that the rollback is blocked", || {
         w.status(1).filter(|status| status.to_string().contains("was not rolled back"))
     });
+    until("the metric shows it", || {
+        w.metrics(1).filter(|m| m.contains("mainstay_rollback_blocked{"))
+    });
     assert_eq!(w.bare(&["rev-parse", "main"]).unwrap().trim(), failing);
     w.healthy(1, &w.push(&[("db.json", &database("2Gi", "work_mem=4MB"))], "Fix the database"));
     await_capacity(&w, "2Gi");

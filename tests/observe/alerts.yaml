@@ -103,7 +103,12 @@ tests:
     input_series:
       - { series: 'mainstay_rollback_blocked{source="shop",commit="1a2b3c4",object="Job.batch/shop/seed"}', values: _x4 1x5 }
     promql_expr_test:
-      - { eval_time: 3m, expr: 'ALERTS{alertname="MainstayRollbackBlocked"}' }
+      - { eval_time: 3m, expr: 'ALERTS{alertname="MainstayRollbackBlocked",alertstate="firing"}' }
+      - eval_time: 6m
+        expr: 'ALERTS{alertname="MainstayRollbackBlocked",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayRollbackBlocked",alertstate="firing",severity="critical",source="shop",commit="1a2b3c4",object="Job.batch/shop/seed"}'
+            value: 1
     alert_rule_test:
       - eval_time: 6m
         alertname: MainstayRollbackBlocked

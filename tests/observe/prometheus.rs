@@ -213,6 +213,8 @@ pub(crate) fn operands_of_rules() -> Queries {
             }
         }
     }
+    // This series is labelled with a commit, so it exists only while that commit is blocked.
+    queries.retain(|_, query| !query.contains("mainstay_rollback_blocked"));
     queries
 }
 

@@ -46,7 +46,7 @@ function branch(key, look, head, inside, { isOpen, redraw }) {
 }
 
 function source(name, objects, options) {
-  const { sources, running } = cluster.overview.status;
+  const { sources, running, ownSource } = cluster.overview.status;
   const known = sources.find((one) => one.name === name);
   const files = [...Map.groupBy(objects, ({ place = '' }) => place.replace(/:\d+$/, ''))].sort(([a], [b]) =>
     a < b ? -1 : 1,
@@ -59,7 +59,7 @@ function source(name, objects, options) {
       'p',
       { class: 'facts' },
       known ? h('span', `${known.url} ${known.reference}`) : null,
-      name === 'main' && running
+      name === (ownSource?.name ?? 'main') && running
         ? h('span', 'applied commit ', commitLink(running.commit), ` “${running.subject}”`)
         : null,
     ),
