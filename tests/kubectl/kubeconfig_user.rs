@@ -181,6 +181,10 @@ fn write_to_a_unit_stays_in_its_directory() {
         team.source(", path: apps, atomic: unit")
     });
     ann.awaits("kubectl get deployments", "web");
+    ann.runs("mainstay wait --source team-a", 0, "is healthy");
+    ann.team.pushes("base/web.yaml", &deployment("team", 0, "web:5"));
+    ann.runs("mainstay wait --source team-a", 0, "is healthy");
+    ann.runs("mainstay rollback --source team-a", 2, "ask an administrator to roll back");
     let start = ann.team.git(&["rev-parse", "main"]);
     ann.runs("kubectl label configmap one tier=web", 0, "labeled");
     ann.runs("kubectl set image deployment/web web=web:2", 0, "updated");

@@ -195,7 +195,7 @@ fn blocked_rollback_is_explained_and_made_on_request() {
     assert_eq!(world.field(0, "deployment/api", IMAGE), "api:1");
     world.until("the warning is gone", || !world.run(&["status"]).1.contains(&command));
 
-    // The same failure again; this time only the Deployment is taken back.
+    // The same failure again; this time only the Deployment is rolled back.
     world.pulls();
     world.pushes("web.yaml", &(role("get") + &deployment("web", 1, "web:3")));
     world.until("the rollback is blocked", || {

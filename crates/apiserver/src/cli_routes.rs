@@ -378,8 +378,15 @@ async fn rollback(
 }
 
 /// Denies a team's rollback to a commit that never ran, which could bypass the review of its
-/// branch, and one with a change that the user could not make with kubectl.
+/// branch; one that changes files of other sources; and one with a change that the user could not
+/// make with kubectl.
 fn may_roll_back(view: &View, user: &User, preview: &RollbackReport) -> Result<(), Failure> {
+    if preview.changes_shared_files {
+        return Err(Failure::forbidden(
+            "the rollback changes files outside the source's directory, which other sources may use: revert the \
+             commit in Git, or ask an administrator to roll back",
+        ));
+    }
     if let Some(target) = preview.target.as_deref().and_then(CommitId::parse) {
         let known = view.commit_of(preview.source.as_deref().unwrap_or(MAIN_SOURCE), &target);
         if known.is_none_or(|commit| commit.status.timings.admitted_at.is_none()) {

@@ -134,7 +134,8 @@ impl Sources {
 
     fn other_source_of(&self, key: &Key) -> Option<String> {
         let source = self.store.view().origin(key)?.source.to_string();
-        (source != MAIN_SOURCE).then_some(source)
+        // A freeze for the cluster must never end up in a source that can freeze only itself.
+        (source != MAIN_SOURCE && !key.is::<kinds::Freeze>()).then_some(source)
     }
 
     /// The loops and the sync handle of a source or unit that accepts commits now.

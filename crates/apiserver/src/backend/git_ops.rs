@@ -170,6 +170,9 @@ pub struct RollbackReport {
     /// The action taken instead of creating a commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
+    /// Whether the rollback changes files outside the source's directory, such as a shared base.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub changes_shared_files: bool,
     /// Whether the commit is applied but not pushed yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unpushed: bool,

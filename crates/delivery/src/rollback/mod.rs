@@ -178,7 +178,7 @@ fn revert(
 }
 
 /// The statement that `files` differ from `parent` outside the directory of the source, if they do.
-fn outside_directory(
+pub fn outside_directory(
     repository: &mut RepositoryView<'_>,
     parent: &CommitId,
     files: &CommitId,

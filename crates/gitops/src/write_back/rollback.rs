@@ -142,6 +142,9 @@ impl SourceSync {
             }
             let mut pending = unpushed::of(&view, &self.name).into_iter().flat_map(|p| &p.commits);
             if pending.any(|commit| commit.held.is_some()) {
+                if let Some(base) = unpushed::base(&view, &self.name) {
+                    report.changes_shared_files = self.leaves_directory(&view, base, &head).await?;
+                }
                 return self.release_held(report, &request).await;
             }
         }
@@ -164,6 +167,7 @@ impl SourceSync {
                 Err(why) => return Ok(RollbackReport { nothing_to_do: Some(why), ..report }),
             };
         let plan = self.plan_manual(&view, &commit, &rollback).await.map_err(unavailable)?;
+        report.changes_shared_files = self.leaves_directory(&view, head.clone(), &commit).await?;
         report.subject = rollback.message.lines().next().map(str::to_owned);
         report.reverts = rollback.commits.iter().map(CommitId::to_string).collect();
         if request.dry_run {
@@ -182,6 +186,21 @@ impl SourceSync {
         drop(lock);
         report.unpushed = !self.is_pushed().await;
         Ok(RollbackReport { plan: Some(plan), ..report })
+    }
+
+    /// Whether two commits differ outside the source's directory.
+    async fn leaves_directory(
+        &self,
+        view: &View,
+        from: CommitId,
+        to: &CommitId,
+    ) -> Result<bool, CommitFailure> {
+        let to = to.clone();
+        let found = self.in_repository(view, move |repository| {
+            repository.for_source(|source| rollback::outside_directory(source, &from, &to))
+        });
+        let found = found.await.map_err(unavailable)?;
+        found.map(|why| why.is_some()).map_err(|error| unavailable(error.into()))
     }
 
     async fn resolve_target(
