@@ -149,9 +149,18 @@ get_cargo_deny() {
   cargo install --locked --quiet --debug --root "$target/tools/usr" cargo-deny
 }
 
+# The Helm that the package includes: from conda-forge, or else built with `go install`.
 get_helm() {
-  [ ! -x "$target/tools/helm/bin/helm" ] && ! command -v helm >/dev/null || return 0
-  from_conda 'kubernetes-helm>=4' helm helm/bin/helm || say "  no helm: its test will be skipped"
+  local destination=$target/tools/helm/bin/helm found
+  found=$("$destination" version --template '{{.Version}}' 2>/dev/null) || true
+  [ "${found%%+*}" != "$(packaging/helm --version)" ] || return 0
+  say "  installing helm into $destination"
+  if packaging/helm "$scratch/helm" >"$scratch/helm.log" 2>&1; then
+    command install -D "$scratch/helm/lib/mainstay/helm" "$destination"
+  else
+    tail -n 5 "$scratch/helm.log"
+    say "  it cannot be installed: the tests of charts need a helm on PATH"
+  fi
 }
 
 # Building SOPS with Go takes minutes, so conda-forge comes first.
@@ -184,6 +193,7 @@ build_go() {
 start_go_builds() {
   set -m
   (
+    get_helm
     build_go kubectl "kubectl-$KUBECTL_NEWEST/usr/bin/kubectl"
     ! is_prepared kubernetes || build_go kubernetes-says kubernetes-says
     get_sops
@@ -297,9 +307,8 @@ prepare() {
   fi
   rust_is_there && prometheus && old_kubectl && unpack nginx usr/sbin/nginx && go_tools || return 1
   get_cargo_deny || return 1
-  ! is_prepared pods || unpack docker-registry usr/bin/docker-registry || return 1
+  unpack docker-registry usr/bin/docker-registry || return 1
   ! is_prepared cluster || postgresql || return 1
-  ! is_prepared clients || get_helm
   ! is_prepared page || browser
   start_go_builds
   is_root || say "  not root: tests of Docker and the network will be skipped"

@@ -41,7 +41,7 @@ lint() {
   fi
   cargo deny --locked --log-level error check bans licenses sources || return 1
   shellcheck -x .ci/run tests/run tests/runner/*.sh tests/quickstart tests/examples examples/*/run \
-    tests/go/build packaging/{build,check,image,licenses,test,test-image} packaging/debian/{postinst,prerm,postrm}
+    tests/go/build packaging/{build,check,helm,image,licenses,test,test-image} packaging/debian/{postinst,prerm,postrm}
 }
 
 # `--examples` (there are none) asks for the features that tests need, so that the packages which
@@ -92,6 +92,7 @@ quickstart() {
 
 examples() {
   program || return 1
+  wait_for_go_builds
   MAINSTAY=$PWD/$target/debug/mainstay bounded tests/examples
 }
 
