@@ -107,7 +107,7 @@ async fn one_change(folders: usize) -> Result<Vec<f64>> {
     Ok(times)
 }
 
-async fn started(dir: &Path, repository: &Path) -> Result<Server> {
+pub(crate) async fn started(dir: &Path, repository: &Path) -> Result<Server> {
     let own = dir.join("server");
     std::fs::create_dir_all(&own)?;
     common::keys(&own)?;

@@ -11,6 +11,7 @@ mod dns;
 mod etcd;
 mod folders;
 mod growth;
+mod helm;
 mod idle;
 mod ingress;
 mod list;
@@ -46,7 +47,7 @@ static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
 type Run = fn() -> Result<()>;
 
 /// The measurements by name.
-const ALL: [(&str, Run); 25] = [
+const ALL: [(&str, Run); 26] = [
     ("admission", admission::run),
     ("agent", agent::run),
     ("bump", folders::bumped),
@@ -54,6 +55,7 @@ const ALL: [(&str, Run); 25] = [
     ("etcd", etcd::run),
     ("folders", folders::run),
     ("growth", growth::run),
+    ("helm", helm::run),
     ("idle", idle::run),
     ("ingress", ingress::run),
     ("list", list::run),

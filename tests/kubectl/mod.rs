@@ -12,6 +12,7 @@ mod drift;
 mod everyday;
 mod finalizers;
 mod freezes;
+mod helm;
 mod identity;
 mod kubeconfig_user;
 mod kustomizations;

@@ -66,7 +66,7 @@ pub(super) async fn version() -> Response {
     let body = json!({
         "major": "1", "minor": "37", "emulationMajor": "1", "emulationMinor": "37",
         "minCompatibilityMajor": "1", "minCompatibilityMinor": "36",
-        "gitVersion": format!("v1.37.1+mainstay.{version}"),
+        "gitVersion": format!("{}+mainstay.{version}", kinds::KUBERNETES_VERSION),
         "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z",
         "goVersion": "", "compiler": "rustc",
         "platform": format!("{}/{}", std::env::consts::OS, arch()),

@@ -192,6 +192,13 @@ pub struct SourceConfig {
     pub reference: GitReference,
     /// Directory in the repository to read. Defaults to the whole repository.
     pub path: String,
+    /// Renders `path` as a Helm chart.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub helm: Option<kinds::helm::HelmSpec>,
+    /// Helm executable that renders the charts of all sources. Defaults to the one that is
+    /// installed with mainstay, or else `helm` on `PATH`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub helm_binary: Option<PathBuf>,
     /// Seconds between fetches from the remote when no webhook reports a push. Defaults to 30.
     pub interval_seconds: Option<u64>,
     /// Timeout of one fetch in seconds, up to a day. Defaults to 120. The first fetch downloads the

@@ -89,6 +89,8 @@ pub struct Candidate {
     pub reverts: Vec<String>,
     /// For the first commit of a rebuilt cluster: the healthy heads of the previous cluster.
     pub previously_healthy: Vec<String>,
+    /// The Helm releases, which are recorded before the commit is applied.
+    pub releases: Vec<render::helm::CommitRelease>,
 }
 
 impl Candidate {

@@ -18,7 +18,7 @@ fn all(view: &View) -> BTreeSet<Key> {
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
-    if change.key.is::<Commit>() {
+    if change.key.is::<Commit>() || change.new.as_ref().is_some_and(kinds::helm::is_record) {
         return all(view);
     }
     if view.is_hook(&change.key) {
@@ -45,6 +45,7 @@ fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
         None => false,
     };
     let mut batch = Batch::default();
+    crate::release_hooks::note_finished(view, object, &mut batch);
     if goes {
         batch.delete(object);
     }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use kinds::{CommitPurpose, HookPhase};
+use kinds::{CommitPurpose, HookPhase, helm::release_of};
 use model::{Key, Object};
+use render::Manifests;
 use state::{DesiredObject, Ending, View};
 
-use crate::{candidate::hook, health, order, rollout, template};
+use crate::{candidate::hook, health, order, release_hooks, rollout, template};
 
 /// The hooks among `wanted` that a commit writes.
 ///
@@ -14,10 +15,13 @@ use crate::{candidate::hook, health, order, rollout, template};
 /// or line. An operational write leaves them alone. A rollback runs none: it marks them as done, so
 /// that nothing waits for the hooks of the failed commit, and lets its `SyncFail` hooks finish.
 ///
+/// The scope of a chart's hook is its release.
+///
 /// Two exceptions protect migrations: a change does not interrupt a running `PreSync` hook, and a
 /// rollback does not release the workloads of another commit that wait for one.
 pub(crate) fn select(
     view: &View,
+    manifests: &Manifests,
     purpose: CommitPurpose,
     wanted: &mut [DesiredObject],
     deletes: &mut Vec<Key>,
@@ -26,15 +30,29 @@ pub(crate) fn select(
         deletes.retain(|key| !is_running_after_failure(view, key));
     }
     let mut hooks = BTreeSet::new();
-    if purpose == CommitPurpose::Operation || !wanted.iter().any(|d| hook(d).is_some()) {
+    if purpose == CommitPurpose::Operation {
+        return skip_changed_release_hooks(view, wanted);
+    }
+    if !wanted.iter().any(|d| hook(d).is_some()) {
         return hooks;
     }
     let changed = wanted.iter().filter(|desired| is_new(view, desired)).map(|d| d.object.key());
     let changed: BTreeSet<Key> = changed.chain(deletes.iter()).cloned().collect();
     let namespaces: BTreeSet<_> = changed.iter().map(|key| &key.namespace).collect();
+    let versions = changed.iter().flat_map(|key| {
+        [view.object(key).cloned(), manifests.object(key).map(|found| found.object)]
+    });
+    let versions = versions.flatten().take_while(|_| manifests.releases().next().is_some());
+    let releases: BTreeSet<String> =
+        versions.filter_map(|object| release_of(&object).map(str::to_owned)).collect();
+    let deployed = release_hooks::deployed(view, wanted);
     for desired in wanted.iter_mut().filter(|_| !namespaces.is_empty()) {
         let Some(hook) = hook(desired) else { continue };
         let key = desired.object.key().clone();
+        let release = release_of(&desired.object).filter(|id| manifests.release(id).is_some());
+        if release.is_some_and(|release| !releases.contains(release)) {
+            continue;
+        }
         let is_unchanged = !changed.contains(&key);
         let is_migration = is_unchanged && hook.phase == HookPhase::PreSync;
         if purpose == CommitPurpose::Rollback {
@@ -48,8 +66,24 @@ pub(crate) fn select(
             || is_migration && keeps_running(view, &key, &changed)
         {
             continue;
+        } else {
+            release_hooks::schedule(view, manifests, &deployed, desired);
         }
         hooks.insert(key);
+    }
+    hooks
+}
+
+/// Marks the finished hooks as done that an operational write changes through a chart's values.
+/// The next commit would otherwise take them for its own change.
+fn skip_changed_release_hooks(view: &View, wanted: &mut [DesiredObject]) -> BTreeSet<Key> {
+    let mut hooks = BTreeSet::new();
+    for desired in wanted.iter_mut().filter(|desired| release_of(&desired.object).is_some()) {
+        let key = desired.object.key();
+        if hook(desired).is_some() && is_new(view, desired) && health::is_current(view, key) {
+            desired.origin.ended = Some(Ending::Succeeded);
+            hooks.insert(key.clone());
+        }
     }
     hooks
 }

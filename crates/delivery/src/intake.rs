@@ -135,7 +135,7 @@ pub fn candidate(
     // Further problems would tell a team about objects that it is not allowed to manage.
     wanted.retain(|desired| source_policy::allows(name, source, desired.object.key()));
     storage::unbind(&mut wanted);
-    let hooks = hook_selection::select(view, purpose, &mut wanted, &mut deletes);
+    let hooks = hook_selection::select(view, manifests, purpose, &mut wanted, &mut deletes);
     problems.extend(storage::scaled_away(view, &wanted, &trailers, &approved));
     let touched = wanted.iter().filter(|desired| differs(view, desired));
     let deadline_of =
@@ -194,6 +194,7 @@ pub fn candidate(
         dropped: Vec::new(),
         reverts: per_commit.reverts,
         previously_healthy: Vec::new(),
+        releases: manifests.releases().cloned().collect(),
         counts: manifests.kinds().map(|(kind, count)| (kind.to_string(), count)).collect(),
         wanted,
         deletes,
@@ -372,7 +373,8 @@ fn readable(desired: &DesiredObject) -> Option<Problem> {
     let (key, origin) = (desired.object.key(), &desired.origin);
     let secret = desired.object.view::<Secret>()?;
     let says = secret.data.as_ref().is_some_and(|data| !data.is_empty());
-    if !says || desired.object.annotation(Seal::NAME).is_some() {
+    let is_of_chart = kinds::helm::release_of(&desired.object).is_some();
+    if !says || is_of_chart || desired.object.annotation(Seal::NAME).is_some() {
         return None;
     }
     let file = origin.file.clone();

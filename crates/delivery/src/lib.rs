@@ -34,6 +34,7 @@ pub mod notices;
 pub mod order;
 pub mod purpose;
 pub mod rebuild;
+pub mod release_hooks;
 mod removal_parts;
 mod replay;
 pub mod repository;

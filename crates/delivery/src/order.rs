@@ -93,11 +93,19 @@ pub(crate) fn waiting_for<'a>(view: &'a View, key: &Key) -> Option<&'a Key> {
     let waits = |other: &&Key| {
         let origin = view.origin_in(source, other).filter(|_| !view.is_hook(other));
         let rollout = origin.and_then(|origin| rollout::ordering(view, origin));
-        (!hook.is_namespaced || other.namespace == key.namespace)
+        is_in_scope(view, key, hook, other)
             && rollout.is_some_and(|rollout| rollout.awaits(view, key))
             && !is_current(view, other)
     };
     workloads(view).find(waits)
+}
+
+/// Whether the hook at `key` is ordered with another object of its source. A chart's hook is
+/// ordered only with its own release.
+fn is_in_scope(view: &View, key: &Key, hook: kinds::Hook, other: &Key) -> bool {
+    let release = |key| view.object(key).and_then(kinds::helm::release_of);
+    (!hook.is_namespaced || other.namespace == key.namespace)
+        && release(key).is_none_or(|own| release(other) == Some(own))
 }
 
 /// Whether the last change of an object was an operational write, which waits for no hook.
@@ -141,8 +149,7 @@ fn hold_in_phase(
         let Some(object) = view.object(other) else { continue };
         let of = order(object);
         let Some(hook) = of.hook else { continue };
-        let is_elsewhere = hook.is_namespaced && other.namespace != key.namespace;
-        if is_elsewhere || !rollout.awaits(view, other) {
+        if !is_in_scope(view, other, hook, key) || !rollout.awaits(view, other) {
             continue;
         }
         let earlier = hook.phase < phase(own);
@@ -157,10 +164,9 @@ fn hold_in_phase(
     if phase(own) != HookPhase::PostSync {
         return None;
     }
-    let is_namespaced = own.hook.is_some_and(|hook| hook.is_namespaced);
     let is_awaited = |other: &&Key| {
         let origin = view.origin_in(source, other).filter(|_| !view.is_hook(other));
-        (!is_namespaced || other.namespace == key.namespace)
+        own.hook.is_some_and(|hook| is_in_scope(view, key, hook, other))
             && origin.is_some_and(|origin| rollout::ordering(view, origin).is_some())
     };
     let mut unready = workloads(view).filter(|other| !is_current(view, other));

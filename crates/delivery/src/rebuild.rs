@@ -36,7 +36,8 @@ pub fn skip_finished_hooks(repository: &mut RepositoryView<'_>, candidate: &mut 
     };
     if changed_objects(&before, &now).is_empty() {
         for desired in &mut candidate.wanted {
-            if hook(desired).is_some_and(|hook| hook.phase == HookPhase::PreSync) {
+            let is_of_chart = kinds::helm::release_of(&desired.object).is_some();
+            if !is_of_chart && hook(desired).is_some_and(|hook| hook.phase == HookPhase::PreSync) {
                 desired.origin.ended = Some(Ending::Succeeded);
             }
         }

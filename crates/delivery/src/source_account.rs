@@ -41,6 +41,14 @@ pub(crate) fn not_allowed<'a>(
     changed.iter().filter_map(of_change).chain(deletes.iter().filter_map(of_deletion)).collect()
 }
 
+/// Whether the service account of a source, if it has one, may use a verb on an object.
+pub(crate) fn permits(view: &View, spec: &GitSourceSpec, verb: &str, key: &Key) -> bool {
+    let named = spec.service_account.as_deref().and_then(|named| named.split_once('/'));
+    named.is_none_or(|(namespace, name)| {
+        !Account::new(view, namespace, name).is_denied(verb, key, &key.namespace)
+    })
+}
+
 /// A service account, in the form that roles and bindings are checked against.
 struct Account<'a> {
     view: &'a View,

@@ -128,6 +128,11 @@ pub(crate) fn allows(name: &str, spec: &GitSourceSpec, key: &Key) -> bool {
     name == MAIN_SOURCE || forbidden(name, spec, key).is_none()
 }
 
+/// Whether the charts of a source may use a verb on an object.
+pub fn may_access(view: &View, name: &str, spec: &GitSourceSpec, verb: &str, key: &Key) -> bool {
+    allows(name, spec, key) && crate::source_account::permits(view, spec, verb, key)
+}
+
 /// Why a source is not allowed to contain an object.
 fn forbidden(name: &str, spec: &GitSourceSpec, key: &Key) -> Option<String> {
     let named = |all: &[String], text: &str| all.iter().any(|one| one == text);

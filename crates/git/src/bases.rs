@@ -55,6 +55,11 @@ enum Access {
 }
 
 impl Mirror {
+    /// The directory for the charts that the mirrored source downloads.
+    pub fn charts_directory(&self) -> PathBuf {
+        beside(&self.dir, "charts")
+    }
+
     /// The bases of the mirrored source. They are fetched under the source's restrictions: its
     /// credentials are sent only to its own host, and its SSH key is used only for known hosts.
     /// Other hosts get no credentials and are reached over HTTPS only. A local directory is allowed

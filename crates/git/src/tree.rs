@@ -355,7 +355,7 @@ impl<'a> Walk<'a> {
         let bytes = self.size(id)?;
         if bytes > self.limits.file_bytes {
             let most = self.limits.file_bytes;
-            let way_out = "split the file, or add it to .mainstayignore if it is not a manifest";
+            let way_out = "split the file (for `helm template`, with --output-dir), or add it to .mainstayignore if it is not a manifest";
             self.problem(
                 &path,
                 format!("is {bytes} bytes, which exceeds the limit of {most}; {way_out}"),

@@ -57,6 +57,11 @@ impl SourceSync {
                         }
                         objections => commit_sync.refuse(objections?),
                     }
+                    if commit_sync.candidate().problems.is_empty() {
+                        let problems =
+                            self.record_releases(view, commit_sync.candidate()).boxed().await?;
+                        commit_sync.refuse(self.explained(problems));
+                    }
                 }
                 CommitSyncWork::Propose(commands) => {
                     let outcomes = self.store.propose(commands).await?;
@@ -82,10 +87,17 @@ impl SourceSync {
 
     /// Adds the causes to problems of the last commit that was read.
     fn explained(&self, problems: Vec<Problem>) -> Vec<Problem> {
+        if problems.is_empty() {
+            return problems;
+        }
         let known = self.render_cache.lock().unwrap_or_else(PoisonError::into_inner).clone();
         match (known, self.mirror.reader()) {
             (Some(known), Ok(reader)) => {
-                problems.into_iter().map(|problem| known.explained(&reader, problem)).collect()
+                let context = self.render_context(&self.store.view());
+                problems
+                    .into_iter()
+                    .map(|problem| known.explained(&reader, &context, problem))
+                    .collect()
             }
             _ => problems,
         }

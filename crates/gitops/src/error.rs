@@ -27,7 +27,7 @@ pub enum Error {
     /// State rejected the commit.
     #[error("{0}")]
     Refused(Refusal),
-    /// A repository that the commit builds on cannot be reached.
+    /// A Git or chart repository that the commit builds on cannot be reached.
     #[error("{0}")]
     Base(Problem),
     /// A webhook that must review an object of the commit does not respond.

@@ -9,8 +9,7 @@ use leader::poll_after;
 use model::{CommitId, CommitName};
 
 use crate::{
-    error::Error,
-    source::{SourceSync, bases_of},
+    error::Error, render::charts::applied_credentials, source::SourceSync,
     write_back::repository::load_unpushed,
 };
 
@@ -40,14 +39,15 @@ impl SourceSync {
             return;
         }
         let (mirror, within) = (self.mirror.clone(), self.fetch_time);
-        let bases = bases_of(&mirror, &view, &self.name);
+        let context = self.render_context(&view);
         let fetch = move || {
             let has_all = |reader: git::Reader| heads.iter().all(|id| reader.commit(id).is_ok());
             if !mirror.reader().is_ok_and(has_all) {
                 mirror.fetch(within)?;
             }
             names.iter().try_for_each(|name| load_unpushed(&mirror, &view, name))?;
-            bases.prefetch()
+            context.charts.prefetch(context.cluster(), || applied_credentials(&context));
+            context.bases.prefetch()
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(fetch).await {
             tracing::debug!(event = "mirror not kept up", source = self.name, %error);
@@ -80,9 +80,12 @@ impl SourceSync {
         let keep = known.filter_map(|name| Some(CommitName::parse(name)?.id));
         let keep: Vec<CommitId> = keep.collect();
         let mirror = self.mirror.clone();
-        let bases = bases_of(&mirror, &view, &self.name);
+        let context = self.render_context(&view);
         let tidy = move || {
-            bases.tidy(&view)?;
+            if let Err(error) = context.charts.prune(context.cluster()) {
+                tracing::warn!(event = "charts not pruned", source = context.source, %error);
+            }
+            context.bases.tidy(&view)?;
             mirror.tidy(&keep)
         };
         match tokio::task::spawn_blocking(tidy).await {

@@ -22,6 +22,7 @@
 //! `runner` has the loops of one source, `sources` starts them for each GitSource, and `units` runs
 //! the steps for each directory of a source with units. `drift` restores deleted objects, `plan`
 //! runs steps 1 to 4 as a preview, and `write_back` turns API writes and rollbacks into commits.
+//! `releases` records the Helm releases of a commit before step 5 applies it.
 //!
 //! Not here: what is due and what is allowed. `leader` and `delivery` decide that.
 
@@ -33,6 +34,7 @@ mod fetch;
 pub mod http;
 mod pipeline;
 mod plan;
+mod releases;
 mod render;
 mod runner;
 mod source;
@@ -49,6 +51,7 @@ mod write_back;
 pub use self::render::sealed::Opener;
 pub use error::Error;
 pub use fetch::{OWN_BRANCH, reference};
+pub use helm::Helm;
 pub use plan::{
     branches::branches,
     preview::{PlanMode, Previewer},
@@ -59,5 +62,5 @@ pub use stats::FetchStats;
 pub use status::status_writer::{StatusWriter, StatusWriterStats};
 pub use store::ClusterStore;
 pub use verify::trusted_keys;
-pub use vet::{VetResult, vet};
+pub use vet::{VetOptions, VetResult, vet};
 pub use write_back::bootstrap::{FirstCommit, first_commit};

@@ -12,10 +12,13 @@ use crate::{
     apply::Webhooks,
     clock,
     error::{Error, retry_if_head_moved},
-    render::{cache::RenderedCommit, sealed::unopened},
-    source::{SourceSync, bases_of},
+    render::{
+        cache::RenderedCommit, charts::unusable_credentials, context::RenderContext,
+        sealed::unopened,
+    },
+    source::SourceSync,
     status::recall::recalled,
-    validate::candidate::{CandidateInput, ReadPurpose, candidate},
+    validate::candidate::{CandidateInput, ReadPurpose, compare},
     verify::{Verification, verify_commit},
     write_back::{repository::SourceRepository, unpushed::RebaseOutcome},
 };
@@ -67,24 +70,32 @@ impl SourceSync {
         let seen_at = clock::now();
         self.confirm_pushed(tip).await?;
         let RebaseOutcome::TipAlone(dropped) = self.rebase(tip).await? else { return Ok(()) };
+        let before = self.recall_previous_cluster().await?;
         let view = self.store.view();
         let mut candidate = self.build_candidate(tip, &view, seen_at, ReadPurpose::Changed).await?;
         candidate.dropped = dropped;
-        let mut before = PreviousCluster::default();
-        if let (None, Some(config)) = (view.head(), view.config())
-            && self.is_main()
-        {
-            let mirror = self.mirror.clone();
-            before = tokio::task::spawn_blocking(move || recalled(&mirror)).await??;
-            let (services, nodes) = before.counts();
-            tracing::info!(event = "cluster recalled", services, nodes);
+        if let Some((before, config)) = before.as_ref().zip(view.config()) {
             before.give(&mut candidate.wanted, config);
             candidate.previously_healthy = before.healthy_heads();
         }
         let candidate = self.without_finished_hooks(&view, candidate).await?;
         let patience = Patience::new(clock::now(), self.return_seconds);
-        let first = before.await_nodes(&self.store.view(), patience);
+        let first = before.unwrap_or_default().await_nodes(&self.store.view(), patience);
         self.apply_candidate(&view, candidate, first, Webhooks::Required).await.map(drop)
+    }
+
+    /// Before the cluster's first commit: reads what a previous cluster has left on the status
+    /// branch, and restores its Helm releases.
+    async fn recall_previous_cluster(&self) -> Result<Option<PreviousCluster>, Error> {
+        if !self.is_main() || self.store.view().head().is_some() {
+            return Ok(None);
+        }
+        let mirror = self.mirror.clone();
+        let (before, records) = tokio::task::spawn_blocking(move || recalled(&mirror)).await??;
+        let (services, nodes) = before.counts();
+        tracing::info!(event = "cluster recalled", services, nodes);
+        self.restore_releases(records).await?;
+        Ok(Some(before))
     }
 
     /// Skips the hooks that the previous cluster has run for the first commit of a source.
@@ -111,49 +122,79 @@ impl SourceSync {
         seen_at: Timestamp,
         purpose: ReadPurpose,
     ) -> Result<Candidate, Error> {
-        let tip = if let ReadPurpose::Rebased(tip) = &purpose { tip } else { commit }.clone();
-        let (mirror, cache) = (self.mirror.clone(), self.render_cache.clone());
-        let (name, spec) = (self.name.clone(), self.current_spec());
-        let (commit, keys) = (commit.clone(), self.keys.clone());
-        let (keyring, unit_signature) = (self.keyring.clone(), self.unit_signature.clone());
-        let read = move |repository: &mut SourceRepository| {
-            let view = repository.view.clone();
-            let before = cache.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            let reader = mirror.reader()?;
-            let verification = match (&purpose, unit_signature) {
-                (ReadPurpose::Again | ReadPurpose::Own | ReadPurpose::Unsigned, _) => {
-                    Verification::default()
-                }
-                (_, Some(unit_signature)) => Verification {
-                    signature: unit_signature
-                        .lock()
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .clone(),
-                    ..Verification::default()
-                },
-                (_, None) => {
-                    let base = unpushed::base(&view, &name);
-                    verify_commit(&reader, &keys, base.as_ref(), &spec, &tip, seen_at)?
-                }
-            };
-            let (open, bases) = (|| mirror.reader(), bases_of(&mirror, &view, &name));
-            let is_cached = !matches!(purpose, ReadPurpose::Plan | ReadPurpose::Unsigned);
-            let rendered =
-                RenderedCommit::read_from(&open, &commit, &spec.path, before, &keyring, bases)?;
-            if let Some(problem) =
-                rendered.waits().filter(|_| is_cached && purpose != ReadPurpose::Again)
-            {
-                return Err(Error::Base(problem.clone()));
+        let verification = self.verify(purpose.tip(commit), view, seen_at, &purpose).await?;
+        let is_trusted = verification.problems.is_empty() && !purpose.is_preview();
+        let context = self.render_context(view);
+        let context = if is_trusted { context } else { context.for_preview() };
+        let rendered = self.render(commit, &context, &purpose).await?;
+        self.compare(rendered, verification, context, seen_at, purpose).await
+    }
+
+    /// Step 2: checks the signatures and the ancestry.
+    async fn verify(
+        &self,
+        tip: &CommitId,
+        view: &View,
+        now: Timestamp,
+        purpose: &ReadPurpose,
+    ) -> Result<Verification, Error> {
+        if matches!(purpose, ReadPurpose::Again | ReadPurpose::Own | ReadPurpose::Unsigned) {
+            return Ok(Verification::default());
+        }
+        if let Some(checked) = &self.unit_signature {
+            let signature = checked.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            return Ok(Verification { signature, ..Verification::default() });
+        }
+        let (keys, base, tip) = (self.keys.clone(), unpushed::base(view, &self.name), tip.clone());
+        let verify = move |repository: &mut SourceRepository| {
+            let (reader, spec) = (repository.mirror.reader()?, &repository.context.spec);
+            verify_commit(&reader, &keys, base.as_ref(), spec, &tip, now)
+        };
+        self.in_repository(view, verify).await?
+    }
+
+    /// Step 3: turns the files into objects. A new commit waits for a repository that is down.
+    async fn render(
+        &self,
+        commit: &CommitId,
+        context: &RenderContext,
+        purpose: &ReadPurpose,
+    ) -> Result<RenderedCommit, Error> {
+        let commit = commit.clone();
+        let rendered = self.in_context(context.clone(), move |r| r.render(&commit)).await??;
+        match rendered.waits() {
+            Some(problem) if !purpose.is_preview() && *purpose != ReadPurpose::Again => {
+                Err(Error::Base(problem.clone()))
             }
-            let trailers = Some(repository.for_source(|source| trailers::combine(source, &tip))?);
+            _ => Ok(rendered),
+        }
+    }
+
+    /// Step 4: finds the changes and the problems. Unless this is a preview, the next commit is
+    /// rendered as a difference from this one.
+    async fn compare(
+        &self,
+        rendered: RenderedCommit,
+        verification: Verification,
+        context: RenderContext,
+        seen_at: Timestamp,
+        purpose: ReadPurpose,
+    ) -> Result<Candidate, Error> {
+        let cache = self.render_cache.clone();
+        let work = move |repository: &mut SourceRepository| {
+            let tip = purpose.tip(rendered.commit());
+            let trailers = Some(repository.for_source(|source| trailers::combine(source, tip))?);
             let input = CandidateInput { rendered: &rendered, verification, trailers, seen_at };
-            let mut candidate = candidate(&reader, &view, &name, &spec, input, &purpose)?;
-            candidate.problems.extend(unopened(&candidate.wanted, &keyring));
-            if is_cached {
+            let RenderContext { view, source, spec, keyring, .. } = &repository.context;
+            let mut candidate =
+                compare(&repository.mirror.reader()?, view, source, spec, input, &purpose)?;
+            candidate.problems.extend(unopened(&candidate.wanted, keyring));
+            candidate.problems.extend(unusable_credentials(&candidate.wanted, keyring));
+            if !purpose.is_preview() {
                 *cache.lock().unwrap_or_else(PoisonError::into_inner) = Some(rendered);
             }
             Ok(candidate)
         };
-        self.in_repository(view, read).await?
+        self.in_context(context, work).await?
     }
 }

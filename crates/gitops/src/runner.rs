@@ -158,6 +158,9 @@ impl SourceRunner {
     }
 
     async fn sync(&self, poller: &mut SourcePoller, work: PollWork) {
+        if let Err(error) = self.top().reseal_releases().await {
+            tracing::warn!(event = "releases not resealed", source = self.top().name, %error);
+        }
         let result = match (self, work) {
             (Self::Units(units), PollWork::Resync) => {
                 return poller.synced(units.resync().await, clock::now());

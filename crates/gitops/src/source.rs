@@ -8,13 +8,14 @@ use std::{
 
 use controllers::Timing;
 use git::{Keys, Mirror};
+use helm::{Charts, Helm, Network};
 use kinds::GitSourceSpec;
 use sops::Keyring;
 use state::{MAIN_SOURCE, View};
 use tokio::sync::Notify;
 
 use crate::{
-    render::{cache::RenderedCommit, remote_bases::RemoteBases},
+    render::{cache::RenderedCommit, context::RenderContext, remote_bases::RemoteBases},
     stats::{DriftStats, FetchStats},
     store::Store,
     verify::SharedSignature,
@@ -37,6 +38,8 @@ pub struct SourceSync {
     pub(crate) unit_signature: Option<SharedSignature>,
     /// The keys that decrypt sealed files.
     pub(crate) keyring: Arc<Keyring>,
+    /// Helm, with the downloads and outputs of this source.
+    charts: Arc<Charts>,
     /// Seconds to wait for the nodes of a previous cluster.
     pub(crate) return_seconds: i64,
     /// The timeout for one fetch.
@@ -71,6 +74,7 @@ impl SourceSync {
         let (stats, keyring, drift) = (Arc::default(), Arc::default(), Arc::default());
         let return_seconds = Timing::default().node_return_seconds;
         Self {
+            charts: charts_of(Helm::default(), &mirror, &name),
             store,
             mirror,
             name,
@@ -98,7 +102,12 @@ impl SourceSync {
     ) -> Self {
         let (store, mirror) = (self.store.clone(), self.mirror.clone());
         let unit = Self::new(store, mirror, name, spec, Keys::default());
-        Self { unit_signature: Some(unit_signature), keyring: self.keyring.clone(), ..unit }
+        Self {
+            unit_signature: Some(unit_signature),
+            keyring: self.keyring.clone(),
+            charts: self.charts.clone(),
+            ..unit
+        }
     }
 
     /// The spec; that of the main source with the deadline of the cluster's settings.
@@ -113,6 +122,18 @@ impl SourceSync {
     /// Sets the keys that decrypt sealed files.
     pub fn with_keyring(self, keyring: Arc<Keyring>) -> Self {
         Self { keyring, ..self }
+    }
+
+    /// Sets the Helm that renders charts.
+    pub fn with_helm(self, helm: Helm) -> Self {
+        Self { charts: charts_of(helm, &self.mirror, &self.name), ..self }
+    }
+
+    /// The context in which the source's commits are rendered.
+    pub(crate) fn render_context(&self, view: &View) -> RenderContext {
+        let bases = RemoteBases::of(self.mirror.bases(self.is_main()), view, &self.name);
+        let (keyring, charts) = (self.keyring.clone(), self.charts.clone());
+        RenderContext::new(view, &self.name, self.current_spec(), keyring, bases, charts)
     }
 
     /// Sets the seconds to wait for nodes.
@@ -146,7 +167,11 @@ impl SourceSync {
     }
 }
 
-/// The other repositories that the source's files refer to.
-pub(crate) fn bases_of(mirror: &Mirror, view: &View, source: &str) -> RemoteBases {
-    RemoteBases::of(mirror.bases(source == MAIN_SOURCE), view, source)
+/// The charts of a source. A team may use unencrypted HTTP only if its own repository, which an
+/// administrator has chosen, is unencrypted too.
+fn charts_of(helm: Helm, mirror: &Mirror, source: &str) -> Arc<Charts> {
+    let remote = mirror.remote();
+    let is_plain = remote.local_path().is_some() || remote.url.starts_with("http://");
+    let network = if source == MAIN_SOURCE || is_plain { Network::Any } else { Network::TlsOnly };
+    Arc::new(Charts::new(helm, helm::Store(mirror.charts_directory()), network))
 }

@@ -12,6 +12,7 @@ use apiserver::{
 };
 use delivery::{intake::update_source_status, source_policy};
 use git::{Auth, Mirror, PrivateKey, Reference, Remote};
+use helm::Helm;
 use k8s_openapi::api::core::v1::Secret;
 use kinds::{GitReference, GitSource, GitSourceSpec};
 use model::{CommitId, CommitName, Key, MAIN_SOURCE, text};
@@ -32,6 +33,7 @@ const CA_KEY: &str = "ca.crt";
 pub struct Sources {
     store: Store,
     opener: Opener,
+    helm: Helm,
     dir: PathBuf,
     /// Whether the main source is a local directory: only then are other sources allowed to be
     /// local. Otherwise a commit could make the server read its own disk.
@@ -59,9 +61,9 @@ struct SourceInput {
 
 impl Sources {
     /// Starts without any source; the mirrors are in a directory of `dir`.
-    pub fn new(store: Store, dir: &Path, main: &Remote, opener: Opener) -> Self {
+    pub fn new(store: Store, dir: &Path, main: &Remote, opener: Opener, helm: Helm) -> Self {
         let local = main.local_path().is_some();
-        Self { store, opener, dir: dir.join(FOLDER), local, followed: Mutex::default() }
+        Self { store, opener, helm, dir: dir.join(FOLDER), local, followed: Mutex::default() }
     }
 
     /// Wakes the sync tasks of all sources.
@@ -293,7 +295,9 @@ impl Sources {
         };
         let mirror = tokio::task::spawn_blocking(open).await.map_err(|e| e.to_string())??;
         let importer = SourceSync::new(self.store.clone(), Arc::new(mirror), name, spec, keys);
-        Ok(importer.with_keyring(Arc::new(self.opener.keyring().for_guests())))
+        Ok(importer
+            .with_helm(self.helm.clone())
+            .with_keyring(Arc::new(self.opener.keyring().for_guests())))
     }
 
     /// The credentials for the remote, from the source's Secret.
@@ -345,6 +349,7 @@ impl Sources {
         self.remove_key(name)?;
         // The other repositories that the source built on are next to its mirror.
         std::fs::remove_dir_all(self.dir.join(format!("{name}.git.bases"))).or_else(absent)?;
+        std::fs::remove_dir_all(self.dir.join(format!("{name}.git.charts"))).or_else(absent)?;
         std::fs::remove_dir_all(self.dir.join(format!("{name}.git"))).or_else(absent)
     }
 

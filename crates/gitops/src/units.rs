@@ -439,13 +439,23 @@ fn folder(
     is_wanted: &dyn Fn(&str) -> bool,
 ) -> Result<SourceDirectory, Error> {
     let mut folder = SourceDirectory::default();
-    for file in reader.files_in(id, path, is_wanted)? {
+    let files = reader.files_in(id, path, is_wanted)?;
+    for file in &files {
         folder.is_used = true;
         if Layout::is_kustomization(&file.path) {
             let (above, _) = file.path.rsplit_once('/').unwrap_or_default();
             folder.built.insert(above.to_owned());
             folder.names.extend(Layout::names_of(&file.path, &reader.read(file.blob)?));
         }
+    }
+    // A directory with nothing but charts is a base of the units that name one of them.
+    let charts = Vec::from_iter(files.iter().filter_map(|f| f.path.strip_suffix("/Chart.yaml")));
+    let is_in =
+        |path: &str, chart: &str| path.strip_prefix(chart).is_some_and(|p| p.starts_with('/'));
+    if folder.built.is_empty()
+        && files.iter().all(|f| charts.iter().any(|chart| is_in(&f.path, chart)))
+    {
+        folder.built.extend(charts.into_iter().map(str::to_owned));
     }
     Ok(folder)
 }

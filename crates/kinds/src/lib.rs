@@ -96,6 +96,7 @@ pub use mainstay_io::{
     NoticeKind, OnFailure, PathDeadline, PruneSpec, RestoredVolume, RevertState, RolloutState,
     UnpushedCommit, UnpushedCommits, VerifyMode, VerifySpec,
     commit_counts::{COMMIT_SECONDS, CommitTally},
+    helm,
     order::{
         Apply, FORCE, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault, is_forced,
         order, order_faults,
@@ -189,3 +190,6 @@ trait Kind:
     /// Adds values to the JSON that Kubernetes writes and the type cannot express (`rules: null`).
     fn written(_value: &mut Value) {}
 }
+
+/// The version of the Kubernetes API that the cluster serves.
+pub const KUBERNETES_VERSION: &str = "v1.37.1";

@@ -14,15 +14,14 @@ use smol_str::SmolStr;
 use super::{
     Fault, foreign,
     hashes::{digest, manifest_hash},
+    helm::{CHART_FILE, ChartOrigin, CommitRelease},
     sealed::{self, SealedFile},
-    sealed_secret, suggest, yaml,
+    sealed_secret, suggest, unfollowed, yaml,
 };
 
 /// Maximum number of problems that are reported for one file; the last one says that there are
 /// more.
 const PROBLEMS_MAX: usize = 100;
-/// The file that marks a directory as a Helm chart.
-pub(super) const CHART: &str = "Chart.yaml";
 /// The namespace of an object without one.
 const DEFAULT_NAMESPACE: &str = "default";
 /// Fields that only the cluster writes. An exported object has them, so they are removed without a
@@ -74,6 +73,14 @@ pub struct FileResult {
     pub custom: Vec<Unknown>,
     /// The sealed files; a reader with the key verifies their values.
     pub sealed: Vec<Arc<SealedFile>>,
+    /// Whether that reader has found a problem in one of them.
+    pub has_broken_seal: bool,
+    /// The Helm releases.
+    pub releases: Vec<CommitRelease>,
+    /// Warnings about manifests that the file points to and that were not read.
+    pub unread: Vec<Problem>,
+    /// Whether objects are missing that the cluster would render.
+    pub is_partial: bool,
 }
 
 /// An object whose kind may be defined by a CustomResourceDefinition.
@@ -86,6 +93,7 @@ pub struct Unknown {
     line: u32,
     prefix: String,
     positions: Arc<yaml::Positions>,
+    chart: Option<ChartOrigin>,
 }
 
 /// The position of an object in a file: the document and, inside a list, the path of the item.
@@ -177,10 +185,7 @@ pub fn render_file(path: &str, bytes: &[u8]) -> FileResult {
         }
         Ok((mut documents, twice)) => match sealed::take(path, bytes, &mut documents) {
             Ok(sealed) => {
-                let warning = |twice: Fault| {
-                    problem(twice.line, format!("{}; the last one takes precedence", twice.message))
-                };
-                result.warnings.extend(twice.map(warning));
+                result.warnings.extend(twice.map(|twice| yaml::duplicate_warning(path, twice)));
                 result.sealed.extend(sealed.map(Arc::new));
                 read_objects(documents, &reader, &mut result);
             }
@@ -198,10 +203,10 @@ pub fn render_file(path: &str, bytes: &[u8]) -> FileResult {
 
 /// The reason why a file is not read although it should contain manifests.
 fn unreadable(path: &str, bytes: &[u8]) -> Option<String> {
-    if path.rsplit('/').next() == Some(CHART) {
+    if path.rsplit('/').next() == Some(CHART_FILE) {
         return Some(format!(
-            "Helm charts are not rendered: commit the output of `helm template`, sync another directory, or list \
-             this file in {}",
+            "this Helm chart is not selected: set helm.releaseName in the source (--release-name for \
+             `mainstay vet`), sync another directory, or list this file in {}",
             super::IGNORE_FILE
         ));
     }
@@ -217,8 +222,12 @@ fn read_objects(documents: Vec<yaml::Document>, reader: &Reader<'_>, result: &mu
 }
 
 /// The file after its objects of custom kinds were validated by the definitions; `None` when it has
-/// no such objects.
-pub(super) fn validate_custom(file: &FileResult, kinds: &Kinds) -> Option<FileResult> {
+/// no such objects. If the commit `is_partial`, a definition may be in the part that is missing.
+pub(super) fn validate_custom(
+    file: &FileResult,
+    kinds: &Kinds,
+    is_partial: bool,
+) -> Option<FileResult> {
     if file.custom.is_empty() {
         return None;
     }
@@ -226,7 +235,7 @@ pub(super) fn validate_custom(file: &FileResult, kinds: &Kinds) -> Option<FileRe
     let unknown = std::mem::take(&mut result.custom);
     let path = SmolStr::from(&file.path);
     let mut more = 0;
-    for Unknown { value, file: other, line, prefix, positions } in unknown {
+    for Unknown { value, file: other, line, prefix, positions, chart } in unknown {
         let reader = Reader {
             path: other.as_ref().unwrap_or(&path),
             bytes: &[],
@@ -234,11 +243,48 @@ pub(super) fn validate_custom(file: &FileResult, kinds: &Kinds) -> Option<FileRe
             more: Cell::new(0),
         };
         let object_position = ObjectPosition { document: 0, prefix, line, reader: &reader };
-        take_object(&object_position, kinds, value, &mut result);
+        let text = |field: &str| value[field].as_str().unwrap_or_default();
+        let kind = GroupKind::from_api_version(text("apiVersion"), text("kind"));
+        let is_defined = kinds.lookup(&kind).is_some();
+        let unfollowed = unfollowed::message(&value).map(|why| object_position.problem("", why));
+        match unfollowed {
+            Some(problem) if !is_defined && !is_partial => result.problems.push(problem),
+            _ if !is_defined && is_partial => {
+                let message = format!(
+                    "{kind} was not checked: its CustomResourceDefinition may be in a chart or \
+                     base that was not read"
+                );
+                result.unread.push(unfollowed.unwrap_or(object_position.problem("kind", message)));
+            }
+            _ => {
+                result.unread.extend(unfollowed);
+                of_chart(chart.as_ref(), value, &mut result, |value, result| {
+                    take_object(&object_position, kinds, value, result);
+                });
+            }
+        }
         more += reader.more();
     }
     finish(&mut result, more);
     Some(result)
+}
+
+/// Runs `read` on an object, and explains the new problems if the object comes from a chart.
+pub(super) fn of_chart(
+    chart: Option<&ChartOrigin>,
+    value: Value,
+    result: &mut FileResult,
+    read: impl FnOnce(Value, &mut FileResult),
+) {
+    let Some(chart) = chart else { return read(value, result) };
+    let (problems, warnings, custom) =
+        (result.problems.len(), result.warnings.len(), result.custom.len());
+    read(value.clone(), result);
+    for problem in result.problems[problems..].iter_mut().chain(&mut result.warnings[warnings..]) {
+        problem.line = chart.release.at.line;
+        chart.explain(&value, problem);
+    }
+    result.custom[custom..].iter_mut().for_each(|unknown| unknown.chart = Some(chart.clone()));
 }
 
 /// Adds a problem, or only counts it when the list is full: a message costs more than the check.
@@ -323,7 +369,7 @@ pub(super) fn read_object(
             .unwrap_or_default();
         let (line, prefix) = (object_position.line, object_position.prefix.clone());
         let file = other_file(object_position, result);
-        result.custom.push(Unknown { value, file, line, prefix, positions });
+        result.custom.push(Unknown { value, file, line, prefix, positions, chart: None });
         return;
     }
     take_object(object_position, &Kinds::default(), value, result);
@@ -424,8 +470,10 @@ fn name_hook(file: &str, value: &mut Value) {
 /// out of the namespace of their seal: otherwise a reader could see values that are sealed for
 /// other readers.
 pub(super) fn check_seals(result: &mut FileResult) {
+    let of_releases = result.releases.iter().filter_map(|one| one.rendered.seal.as_deref());
+    let of_files = result.sealed.iter().flat_map(|file| file.seals());
     let seals: BTreeMap<&str, Option<String>> =
-        result.sealed.iter().flat_map(|file| file.seals()).collect();
+        of_files.chain(of_releases.map(|seal| (seal, None))).collect();
     let mut problems = Vec::new();
     for found in &result.objects {
         let Some(text) = found.object.annotation(Seal::NAME) else { continue };

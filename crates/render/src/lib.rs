@@ -1,10 +1,9 @@
 //! Renders the files of a commit into objects and problems.
 //!
 //! In: bytes by path. Out: the objects with their positions, and all problems of the commit at
-//! once. Called by `gitops` (and by `mainstay vet` and `plan`). There are two levels, so that an
-//! unchanged file costs nothing. The result of [`render_file`] depends only on path and bytes, so
-//! it can be cached by path and blob id; the result of [`render_kustomization`] can be cached by
-//! the paths that it requested. A [`Layout`] decides which of the two applies to a path. A
+//! once. Called by `gitops` (and by `mainstay vet` and `plan`). A [`Renderer`] handles one plain
+//! file, kustomization or Helm chart, and its result can be cached by the paths that it requested,
+//! so that an unchanged file costs nothing. A [`Layout`] decides which one applies to a path. A
 //! [`Manifests`] combines the files of one commit, and replaces the changed files for the next
 //! commit ([`combine()`] does this in one step). [`prune_guard`] decides which objects may be
 //! deleted. This crate never reads a disk or Git, and never panics on any bytes: an error in a file
@@ -16,16 +15,19 @@ mod faults;
 mod file;
 mod foreign;
 mod hashes;
+pub mod helm;
 mod ignore;
 mod kustomize;
 mod manifests;
 mod prune;
 mod quotes;
+mod renderer;
 pub mod sealed;
 mod sealed_secret;
 mod suggest;
 #[cfg(test)]
 mod tests;
+mod unfollowed;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -36,10 +38,11 @@ pub use file::{FileObject, FileResult, Unknown, render_file};
 pub use ignore::{IGNORE_FILE, Ignore};
 pub use kustomize::{
     Budget, Cost, Files, Layout, MemoryFiles, PathContent, RemoteBase, build_values,
-    render_kustomization, render_within, selector_labels,
+    render_kustomization, selector_labels,
 };
 pub use manifests::{Manifests, Options};
 pub use prune::{Deletions, NAMING_TRAILER, PruneOptions, TRAILER, approval, prune_guard};
+pub use renderer::Renderer;
 pub use yaml::{BYTES_MAX, documents};
 
 use model::{Key, Object, Problem};
@@ -105,7 +108,7 @@ pub fn render_files(files: &[(&str, &[u8])], all: &mut dyn Files) -> Vec<FileRes
     let mut budget = Budget::default();
     for folder in layout.roots() {
         budget = Budget::after(budget.total());
-        results.push(render_within(&folder, all, &mut budget));
+        results.push(Renderer::Kustomization(&folder).render(all, &mut budget));
     }
     results
 }

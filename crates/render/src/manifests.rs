@@ -14,7 +14,11 @@ use kinds::Kinds;
 use model::{GroupKind, Key, Problem};
 use smol_str::SmolStr;
 
-use super::{FileResult, Layout, RenderedObject, file::validate_custom};
+use super::{
+    FileResult, Layout, RenderedObject,
+    file::validate_custom,
+    helm::{self, CommitRelease},
+};
 
 /// Namespaces that every cluster has.
 const BUILT_IN: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
@@ -46,6 +50,8 @@ pub struct Manifests {
     with_problems: OrdSet<SmolStr>,
     /// Files with objects of kinds that are not built in.
     custom: OrdSet<SmolStr>,
+    /// Files with Helm releases.
+    with_releases: OrdSet<SmolStr>,
     namespaces: OrdMap<SmolStr, usize>,
     kinds: OrdMap<GroupKind, u64>,
 }
@@ -74,11 +80,14 @@ impl Manifests {
             touched.insert(found.object.key().clone());
             self.write(found.object.key(), Writer { path: path.clone(), number });
         }
-        if !file.problems.is_empty() || !file.warnings.is_empty() {
+        if !file.problems.is_empty() || !file.warnings.is_empty() || !file.unread.is_empty() {
             self.with_problems.insert(path.clone());
         }
         if !file.custom.is_empty() {
             self.custom.insert(path.clone());
+        }
+        if !file.releases.is_empty() {
+            self.with_releases.insert(path.clone());
         }
         self.files.insert(path, file);
     }
@@ -88,6 +97,7 @@ impl Manifests {
         let Some(file) = self.files.remove(path) else { return };
         self.with_problems.remove(path);
         self.custom.remove(path);
+        self.with_releases.remove(path);
         for (number, found) in file.objects.iter().enumerate() {
             touched.insert(found.object.key().clone());
             self.unwrite(found.object.key(), &Writer { path: path.into(), number });
@@ -134,9 +144,30 @@ impl Manifests {
     pub fn with_custom(&self, kinds: &Kinds, touched: &mut BTreeSet<Key>) -> Self {
         let mut whole = self.clone();
         let files = self.custom.iter().filter_map(|path| self.files.get(path));
-        let judged = files.filter_map(|file| validate_custom(file, kinds));
+        let is_partial = self.telling().any(|file| file.is_partial);
+        let judged = files.filter_map(|file| validate_custom(file, kinds, is_partial));
         judged.for_each(|file| whole.put(Arc::new(file), touched));
         whole
+    }
+
+    /// The Helm releases.
+    pub fn releases(&self) -> impl Iterator<Item = &CommitRelease> {
+        self.with_releases.iter().flat_map(|path| &self.files[path].releases)
+    }
+
+    /// The Helm release with an ID.
+    pub fn release(&self, id: &str) -> Option<&CommitRelease> {
+        self.releases().find(|one| one.release.id == id)
+    }
+
+    /// The warnings about manifests that the commit points to and that were not read.
+    pub fn unread(&self) -> impl Iterator<Item = &Problem> {
+        self.telling().flat_map(|file| &file.unread)
+    }
+
+    /// Whether every file has yielded all its objects.
+    pub fn is_complete(&self) -> bool {
+        self.telling().all(|file| file.problems.is_empty() && !file.is_partial)
     }
 
     /// The definitions of custom kinds.
@@ -217,6 +248,7 @@ impl Manifests {
         let mut problems: Vec<Problem> =
             self.telling().flat_map(|f| f.problems.iter().cloned()).collect();
         self.doubles(&mut problems);
+        problems.extend(helm::duplicates(self.releases()));
         self.lost(options, &mut problems);
         settle(&mut problems);
         problems
@@ -224,7 +256,8 @@ impl Manifests {
 
     /// Warnings for the author of a commit that can be accepted.
     pub fn warnings(&self) -> Vec<Problem> {
-        let mut warnings = self.telling().flat_map(|f| f.warnings.iter().cloned()).collect();
+        let of_files = self.telling().flat_map(|file| &file.warnings);
+        let mut warnings = of_files.chain(self.unread()).cloned().collect();
         settle(&mut warnings);
         warnings
     }

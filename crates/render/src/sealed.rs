@@ -163,6 +163,11 @@ impl Rule {
             .unwrap_or_else(|_| Self::UnencryptedSuffix(UNENCRYPTED_SUFFIX.to_owned()))
     }
 
+    /// The default of SOPS, which encrypts every value.
+    pub fn all() -> Self {
+        Self::UnencryptedSuffix(UNENCRYPTED_SUFFIX.to_owned())
+    }
+
     /// See [`EncryptedRegex`](Self::EncryptedRegex).
     pub fn encrypted_regex(text: &str) -> Result<Self, String> {
         regex(text).map(Self::EncryptedRegex)
@@ -292,7 +297,7 @@ impl Block {
 }
 
 /// Whether a document belongs to a sealed file.
-fn has_block(value: &Value) -> bool {
+pub(crate) fn has_block(value: &Value) -> bool {
     let Some(block) = value.get(BLOCK).and_then(Value::as_object) else { return false };
     ["mac", "age", "lastmodified"].iter().any(|field| block.contains_key(*field))
 }
@@ -413,6 +418,28 @@ pub(super) fn take(
         leaves,
         seals,
     }))
+}
+
+/// The metadata and the values of an encrypted file that is not a manifest.
+///
+/// # Errors
+///
+/// The reason why the file cannot be read in the same way as by SOPS.
+pub fn read_values(path: &str, text: &str) -> Result<SealedFile, String> {
+    let documents = yaml::documents(text.as_bytes()).map_err(|fault| fault.message)?;
+    let sealed = documents.iter().find(|document| has_block(document));
+    let block = Block::read(&sealed.ok_or("the file is not sealed")?[BLOCK])?;
+    let positions = yaml::positions(text.as_bytes());
+    Ok(SealedFile {
+        path: path.to_owned(),
+        line: positions.first().map_or(1, |positions| positions.line_of(BLOCK)),
+        age: block.age,
+        mac: block.mac,
+        modified: block.lastmodified,
+        only_encrypted: block.mac_only_encrypted,
+        leaves: leaves_of(text, &rule_of(text)?)?,
+        seals: BTreeSet::new(),
+    })
 }
 
 fn kind_of(value: &Value) -> &str {

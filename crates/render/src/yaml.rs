@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, fmt};
 
-use model::{Seal, text};
+use model::{Problem, Seal, text};
 use serde::{
     Deserialize, Deserializer,
     de::{DeserializeOwned, MapAccess, SeqAccess, Visitor},
@@ -67,9 +67,42 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<Document>, Fault> {
 /// position of the first duplicate is also returned. This does not apply to a sealed file, whose
 /// checksum would cover the discarded values.
 pub(super) fn read_manifests(bytes: &[u8]) -> Result<(Vec<Document>, Option<Fault>), Fault> {
-    match read(bytes) {
+    read_leniently(bytes, options())
+}
+
+/// Like [`read_manifests`], with the strings of [`read_texts`].
+pub(super) fn read_resources(bytes: &[u8]) -> Result<(Vec<Document>, Option<Fault>), Fault> {
+    let mut options = options();
+    options.strict_booleans = true;
+    let (mut documents, twice) = read_leniently(bytes, options.clone())?;
+    options.duplicate_keys = DuplicateKeyPolicy::FirstWins;
+    let firsts = if twice.is_some() { read_with(bytes, options)? } else { Vec::new() };
+    // kustomize merges two maps of annotations.
+    const AT: &str = "/metadata/annotations";
+    for (last, first) in documents.iter_mut().zip(firsts) {
+        if let (Some(Value::Object(last)), Some(Value::Object(first))) =
+            (last.value.pointer_mut(AT), first.value.pointer(AT))
+        {
+            *last = first.clone().into_iter().chain(std::mem::take(last)).collect();
+        }
+    }
+    Ok((documents, twice))
+}
+
+/// The warning about a duplicate key.
+pub(super) fn duplicate_warning(file: &str, Fault { line, message }: Fault) -> Problem {
+    let message = format!("{message}; the last one takes precedence");
+    Problem { file: file.to_owned(), line, message, ..Problem::default() }
+}
+
+fn read_leniently(
+    bytes: &[u8],
+    mut options: Options,
+) -> Result<(Vec<Document>, Option<Fault>), Fault> {
+    match read_with(bytes, options.clone()) {
         Err(twice) if twice.is_twice() && !Seal::is_in(bytes) => {
-            Ok((read_with(bytes, last_wins())?, Some(twice)))
+            options.duplicate_keys = DuplicateKeyPolicy::LastWins;
+            Ok((read_with(bytes, options)?, Some(twice)))
         }
         read => read.map(|documents| (documents, None)),
     }
@@ -183,7 +216,7 @@ impl Positions {
 }
 
 /// Splits a path into keys and indexes.
-fn steps(field: &str) -> Vec<String> {
+pub(super) fn steps(field: &str) -> Vec<String> {
     let (mut steps, mut step, mut depth) = (Vec::new(), String::new(), 0u32);
     for c in field.chars() {
         match c {

@@ -82,7 +82,7 @@ fn subjects(view: &View, changes: &[&Change]) -> BTreeSet<String> {
         Subject::Object(key) => Some(key.to_string()),
         Subject::Node(name) => Some(format!("node {name}")),
         // The file of a commit and the front page repeat the state of the objects.
-        Subject::Commit(_) | Subject::Page => None,
+        Subject::Commit(_) | Subject::Page | Subject::Release(_) => None,
     };
     changes.iter().flat_map(|change| touched(view, change)).filter_map(name).collect()
 }

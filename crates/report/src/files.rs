@@ -25,6 +25,7 @@ use super::{
     cluster::{ConditionSummary, KindCount, NodeSummary, lasting_node_summary, moment, nodes_of},
     drawing::cluster_svg,
     readme,
+    releases::{self, RELEASES},
     runs::{failed_runs, is_of_job, is_quiet, staying_pods_of},
 };
 
@@ -303,6 +304,8 @@ pub(super) enum Subject {
     Object(Key),
     Node(NodeName),
     Commit(String),
+    /// A Secret in the record of a Helm release.
+    Release(Key),
     /// The front page alone.
     Page,
 }
@@ -317,6 +320,7 @@ impl Subject {
             }
             Self::Node(name) => Some(format!("nodes/{}", file_name(name.as_str(), ".yaml"))),
             Self::Commit(id) => Some(format!("commits/{id}.yaml")),
+            Self::Release(key) => Some(format!("{RELEASES}/{}", file_name(&key.name, ".json"))),
             Self::Page => None,
         }
     }
@@ -332,6 +336,7 @@ impl Subject {
                 let node = view.get("", name.as_str()).filter(|node| state::has_agent(node))?;
                 Some(yaml(&node_file(view, node)))
             }
+            Self::Release(key) => releases::record_file(view.object(key)?),
             Self::Commit(id) => Some(yaml(&commit_file(view.get("", id)?))),
             Self::Page => None,
         }
@@ -354,7 +359,8 @@ fn everything(view: &View) -> BTreeSet<Subject> {
     let workloads = workloads.map(|o| Subject::Object(o.key().clone()));
     let nodes = view.agent_nodes().map(|(o, _)| Subject::Node(NodeName(o.key().name.clone())));
     let commits = view.list::<Commit>(None).map(|(o, _)| Subject::Commit(o.key().name.to_string()));
-    owned.chain(workloads).chain(nodes).chain(commits).collect()
+    let records = releases::records(view).map(|o| Subject::Release(o.key().clone()));
+    owned.chain(workloads).chain(nodes).chain(commits).chain(records).collect()
 }
 
 /// The subjects whose files a change touches: the object itself, its owner (a pod is listed in the
@@ -377,6 +383,8 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
         let files = objects.filter(|object| has_file(view, object) || had_file(object));
         let own = files.map(|object| Subject::Object(object.key().clone()));
         return [Subject::Page].into_iter().chain(own).collect();
+    } else if change.old.iter().chain(&change.new).any(kinds::helm::is_record) {
+        return [Subject::Release(key.clone())].into();
     } else if is_run_noted(view, change) {
         return BTreeSet::new();
     }

@@ -32,6 +32,7 @@ mod plan_text;
 pub mod quantities;
 mod readme;
 mod rebalance;
+pub mod releases;
 mod rollbacks;
 mod runs;
 mod samples;

@@ -92,6 +92,10 @@ pub fn why(
     for (claim, says) in replaced_data(view).filter(|(claim, _)| is_concerned(claim)) {
         steps.push(step(&claim.kind.kind, format!("{}/{}", claim.namespace, claim.name), says));
     }
+    steps.extend(
+        crate::releases::why(view, chain.last().unwrap_or(&object))
+            .map(|(name, says)| step("release", name, says)),
+    );
     origin(view, chain.last().unwrap_or(&object), &mut steps);
     Some(steps)
 }

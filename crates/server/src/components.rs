@@ -61,9 +61,11 @@ impl Components {
         let (keys, reports) = (keyring.keys(), SharedAgents::default());
         let opener = Opener::new(store.shared(), Arc::new(source::age_keys(&config.source)?));
         let (spec, signers) = (source::spec(&config.source), source::signers(&config.source)?);
+        let helm = gitops::Helm::new(config.source.helm_binary.clone());
         let main_source =
             SourceSync::new(store.shared(), mirror.clone(), MAIN_SOURCE, spec, signers)
                 .with_keyring(opener.keyring())
+                .with_helm(helm.clone())
                 .with_node_return_seconds(timing.node_return_seconds)
                 .with_fetch_seconds(config.source.fetch_seconds);
         let agents = Dispatch::new(
@@ -78,7 +80,13 @@ impl Components {
             store: store.clone(),
             main: main_source.nudge(),
             branches: Arc::default(),
-            sources: Arc::new(Sources::new(store.shared(), dir, mirror.remote(), opener.clone())),
+            sources: Arc::new(Sources::new(
+                store.shared(),
+                dir,
+                mirror.remote(),
+                opener.clone(),
+                helm,
+            )),
             notification: Arc::default(),
         };
         let rotations = Rotations {

@@ -190,6 +190,8 @@ impl Repository for Mirror<'_> {
             is_plain: &|path| layout.is_plain(path),
             readers: &|_| layout.roots().into_iter().map(|root| root.to_string()).collect(),
             stays_in_root: false,
+            helm: None,
+            release: &render::helm::without_helm,
             new_file: &|value| Ok(edit::new_file(&kinds, value)),
         };
         let made = edit::rewrite(&repository, &Rewritten::nothing(manifests), key, edit).ok();

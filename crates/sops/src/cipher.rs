@@ -53,10 +53,20 @@ impl DataKey {
 
     /// Encrypts a text, bound to `binding`; an empty text stays empty, as in SOPS.
     pub(super) fn close(&self, text: &str, kind: &str, binding: &str) -> Option<String> {
+        self.close_with(rand::random(), text, kind, binding)
+    }
+
+    /// As [`close`](Self::close). The nonce must never be used for another text or binding.
+    pub(super) fn close_with(
+        &self,
+        nonce: [u8; 32],
+        text: &str,
+        kind: &str,
+        binding: &str,
+    ) -> Option<String> {
         if text.is_empty() {
             return Some(String::new());
         }
-        let nonce: [u8; 32] = rand::random();
         let payload = Payload { msg: text.as_bytes(), aad: binding.as_bytes() };
         let cipher = AesGcm::<Aes256, U32>::new(GenericArray::from_slice(&self.0));
         let sealed = cipher.encrypt(GenericArray::from_slice(&nonce), payload).ok()?;

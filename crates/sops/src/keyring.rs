@@ -147,7 +147,7 @@ impl Keyring {
     }
 
     /// Whether this is the keyring [without keys](Self::unasked).
-    pub(super) fn is_unasked(&self) -> bool {
+    pub fn is_unasked(&self) -> bool {
         self.unasked
     }
 
@@ -362,7 +362,7 @@ fn from_base64(text: &[u8]) -> Option<Vec<u8>> {
     STANDARD.decode(joined).ok()
 }
 
-fn prove(
+pub(super) fn prove(
     key: &DataKey,
     file: &SealedFile,
     problem: &dyn Fn(u32, &str, String) -> Problem,

@@ -18,12 +18,16 @@ mod controller;
 mod keyring;
 mod make;
 mod open;
+mod record;
 #[cfg(test)]
 mod tests;
+mod values;
 mod whole;
 
 pub use archive::{encrypt, encrypt_stream, is_encrypted};
 pub use keyring::{Keyring, UnsealError, generate};
 pub use make::{Fault, Order, seal};
 pub use open::Plain;
+pub use record::ObjectKey;
+pub use values::NAMESPACE_VALUE;
 pub use whole::Whole;

@@ -129,7 +129,7 @@ pub(super) fn locked(
 }
 
 /// The data key, encrypted for each recipient.
-fn wrapped(key: &DataKey, recipients: &[String]) -> Result<Vec<WrappedKey>, Fault> {
+pub(super) fn wrapped(key: &DataKey, recipients: &[String]) -> Result<Vec<WrappedKey>, Fault> {
     let wrap = |recipient: &String| {
         let bad = || Fault::Recipient(format!("{recipient:?} is not an age recipient (age1…)"));
         let parsed: x25519::Recipient = recipient.parse().map_err(|_| bad())?;

@@ -98,7 +98,7 @@ fn plain(key: &DataKey, leaf: &Leaf) -> Option<String> {
 }
 
 /// The type in the text of an encrypted value.
-fn leaf_kind(text: &str) -> Option<&str> {
+pub(super) fn leaf_kind(text: &str) -> Option<&str> {
     text.strip_suffix(']')?.rsplit_once(",type:").map(|(_, kind)| kind)
 }
 
@@ -107,7 +107,12 @@ fn is_whole(text: &str) -> bool {
     static KIND: OnceLock<Option<Regex>> = OnceLock::new();
     const FORM: &str = r#"(?m)^\s*"?kind"?:\s*"?ENC\[AES256_GCM,"#;
     let form = KIND.get_or_init(|| Regex::new(FORM).ok());
-    form.as_ref().is_some_and(|form| form.is_match(text)) && text.contains("unencrypted_suffix")
+    // The values of a Helm chart may have a `kind` too.
+    let is_object =
+        |document: &Value| ["apiVersion", "kind"].iter().all(|f| document.get(f).is_some());
+    form.as_ref().is_some_and(|form| form.is_match(text))
+        && text.contains("unencrypted_suffix")
+        && render::documents(text.as_bytes()).map_or(true, |all| all.iter().any(is_object))
 }
 
 /// Replaces the rule in the `sops` blocks of a text.

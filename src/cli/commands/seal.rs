@@ -36,6 +36,9 @@ pub(crate) struct Command {
     /// Encrypt the values under keys that match this regular expression
     #[arg(long)]
     encrypted_regex: Option<String>,
+    /// Treat the file as the values of a Helm release, and encrypt all of them
+    #[arg(long, conflicts_with = "encrypted_regex")]
+    values: bool,
     /// Instead of sealing, write a new private key to this file and print its recipient
     #[arg(long, value_name = "KEY_FILE", conflicts_with_all = ["file", "in_place", "recipients"])]
     keygen: Option<PathBuf>,
@@ -58,6 +61,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let creation_rule = rules_for(file)?.unwrap_or_default();
     let rule = match &command.encrypted_regex {
         Some(regex) => Some(Rule::encrypted_regex(regex).map_err(Error::yours)?),
+        None if command.values => Some(Rule::all()),
         None => {
             creation_rule.rule.rule().map_err(|why| Error::yours(format!("{RULES_FILE}: {why}")))?
         }
@@ -77,6 +81,9 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         now: &now,
     };
     let sealed = sops::seal(&text, &order).map_err(|fault| match fault {
+        Fault::Empty(_) if !command.values && !text.contains("apiVersion") => {
+            Error::yours(fault.to_string()).hint("for the values of a Helm release, pass --values")
+        }
         Fault::File(_) | Fault::Empty(_) => Error::yours(fault.to_string()),
         Fault::Recipient(_) => {
             Error::yours(fault.to_string()).hint("specify one with --recipient or in .sops.yaml")
@@ -288,6 +295,7 @@ stores: {yaml: {indent: 2}}
         )
         .unwrap();
         let command = Command {
+            values: false,
             file: Some(file.clone()),
             in_place: true,
             recipients: Vec::new(),

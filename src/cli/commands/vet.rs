@@ -16,12 +16,13 @@ use crate::{
         output::{annotations::Annotations, text},
     },
     git::{self, Person, Worktree},
-    gitops::{self, VetResult},
+    gitops::{self, VetOptions, VetResult},
+    kinds::helm::HelmSpec,
     model::{CommitId, Problem, text::count_of},
     render::Layout,
 };
 
-/// Validate the manifests in a directory or file offline, as the cluster would
+/// Validate the manifests in a directory or file as the cluster would, without a cluster
 #[derive(clap::Args, Debug)]
 pub(crate) struct Command {
     /// Directory that the cluster would read, or one manifest to check on its own
@@ -30,6 +31,21 @@ pub(crate) struct Command {
     /// Namespace that exists in the cluster but not in the directory. Can be repeated
     #[arg(long = "live-namespace")]
     live_namespaces: Vec<String>,
+    /// Download nothing, and warn about the charts and remote bases that cannot be checked
+    #[arg(long)]
+    offline: bool,
+    /// Check the directory as a Helm chart with this release name
+    #[arg(long)]
+    release_name: Option<String>,
+    /// Namespace of that release
+    #[arg(long, requires = "release_name")]
+    release_namespace: Option<String>,
+    /// Values file of that release, relative to the chart. Can be repeated
+    #[arg(long = "values", requires = "release_name", value_name = "FILE")]
+    values_files: Vec<String>,
+    /// NodePort range of the cluster, if it is not 30000-32767
+    #[arg(long, value_name = "FIRST-LAST", value_parser = port_range)]
+    node_ports: Option<(u16, u16)>,
     /// Print the problems on stdout in the format of a CI system, and the text on stderr
     #[arg(long, value_enum, conflicts_with = "output")]
     annotations: Option<Annotations>,
@@ -47,22 +63,48 @@ pub(crate) struct VetReport {
     /// Skipped files and directories (with a trailing `/`) that belong to other tools.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) left_alone: Vec<String>,
+    /// The number of charts, remote bases and objects that were not checked or not followed. The
+    /// warnings name them.
+    #[serde(default)]
+    pub(crate) unchecked: usize,
     /// The problems for which the commit would be rejected.
     pub(crate) problems: Vec<Problem>,
     /// Warnings for the commit's author.
     pub(crate) warnings: Vec<Problem>,
 }
 
+fn port_range(text: &str) -> Result<(u16, u16), &'static str> {
+    let ports = text.split_once('-').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
+    ports.filter(|(first, last)| first <= last).ok_or("expected a range such as 20000-32767")
+}
+
+impl Command {
+    fn options(&self) -> VetOptions {
+        let helm = self.release_name.clone().map(|release_name| HelmSpec {
+            release_name,
+            namespace: self.release_namespace.clone().unwrap_or_default(),
+            values_files: self.values_files.clone(),
+            values: String::new(),
+        });
+        // A chart rarely creates its own namespace.
+        let namespaces =
+            BTreeSet::from_iter(self.live_namespaces.iter().chain(&self.release_namespace));
+        let namespaces = namespaces.into_iter().cloned().collect();
+        VetOptions { namespaces, node_ports: self.node_ports, helm, is_offline: self.offline }
+    }
+}
+
 pub(crate) fn run(command: &Command) -> Result<(), Error> {
+    let options = command.options();
     let path = command.dir.as_path();
     path.metadata().map_err(|e| Error::yours(format!("{}: {e}", path.display())))?;
     let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let (dir, report) = if path.is_dir() {
-        (path, vet(path, &command.live_namespaces)?)
+        (path, vet(path, &options)?)
     } else if Layout::is_kustomization(&path.to_string_lossy()) {
-        (parent, vet(parent, &command.live_namespaces)?)
+        (parent, vet(parent, &options)?)
     } else {
-        (parent, vet_file(path, &command.live_namespaces)?)
+        (parent, vet_file(path, &options)?)
     };
     match command.annotations {
         Some(format) => {
@@ -75,6 +117,10 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
         None => output::print(command.output, &report, text::vet)?,
     }
     match report.problems.len() {
+        0 if report.objects == 0 && report.unchecked > 0 && !command.offline => {
+            Err(Error::no("nothing was checked")
+                .hint("to check a chart, name its directory and pass --release-name"))
+        }
         0 => Ok(()),
         n if report.problems.iter().any(|one| one.message.contains("add a Namespace")) => {
             Err(Error::no(count_of(n, "problem"))
@@ -95,7 +141,7 @@ fn in_repository(top: &Path, folder: &str, problem: &Problem) -> Problem {
 }
 
 /// Checks one manifest without the files around it, so its namespaces are assumed to exist.
-fn vet_file(path: &Path, live_namespaces: &[String]) -> Result<VetReport, Error> {
+fn vet_file(path: &Path, options: &VetOptions) -> Result<VetReport, Error> {
     let wrong = |e: std::io::Error| Error::yours(format!("{}: {e}", path.display()));
     let (alone, bytes) = (tempfile::tempdir().map_err(wrong)?, std::fs::read(path).map_err(wrong)?);
     std::fs::write(alone.path().join(path.file_name().unwrap_or_default()), &bytes)
@@ -105,8 +151,11 @@ fn vet_file(path: &Path, live_namespaces: &[String]) -> Result<VetReport, Error>
     let named = documents.filter_map(|one| Some(one["metadata"]["namespace"].as_str()?.to_owned()));
     let is_builtin = |name: &String| name == "default" || name.starts_with("kube-");
     let all: BTreeSet<String> =
-        named.filter(|name| !is_builtin(name)).chain(live_namespaces.iter().cloned()).collect();
-    let report = vet(alone.path(), &all.into_iter().collect::<Vec<_>>())?;
+        named.filter(|name| !is_builtin(name)).chain(options.namespaces.iter().cloned()).collect();
+    let report = vet(
+        alone.path(),
+        &VetOptions { namespaces: all.into_iter().collect(), ..options.clone() },
+    )?;
     if report.objects == 0 && report.problems.is_empty() {
         let text = format!("{} contains no Kubernetes objects", path.display());
         return Err(Error::yours(text).hint("name a .yaml, .yml or .json manifest, or a directory"));
@@ -114,14 +163,15 @@ fn vet_file(path: &Path, live_namespaces: &[String]) -> Result<VetReport, Error>
     Ok(report)
 }
 
-fn vet(dir: &Path, live_namespaces: &[String]) -> Result<VetReport, Error> {
+fn vet(dir: &Path, options: &VetOptions) -> Result<VetReport, Error> {
     let wrong = |e: String| Error::yours(format!("{}: {e}", dir.display()));
     let (desk, commit, folder) = drafted(dir).map_err(|e| wrong(e.to_string()))?;
-    let judged = gitops::vet(&desk, &commit, &folder, live_namespaces, machine::now());
-    let VetResult { objects, left_alone, problems, warnings } =
+    let judged = gitops::vet(&desk, &commit, &folder, options, machine::now());
+    let VetResult { objects, left_alone, unchecked, problems, warnings } =
         judged.map_err(|e| wrong(format!("{e:#}")))?;
     Ok(VetReport {
         objects,
+        unchecked,
         left_alone: left_alone.iter().map(|path| inside(&folder, path).to_owned()).collect(),
         problems: below(&folder, problems),
         warnings: below(&folder, warnings),
@@ -179,10 +229,10 @@ fn below(prefix: &str, mut problems: Vec<Problem>) -> Vec<Problem> {
 /// Makes a repository path relative to a directory in that repository.
 fn inside<'a>(folder: &str, path: &'a str) -> &'a str {
     let rest = path.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/'));
-    rest.unwrap_or(path)
+    rest.map_or(path, |rest| if rest.is_empty() { "./" } else { rest })
 }
 
 #[cfg(test)]
 pub(crate) fn vet_for_test(dir: &Path) -> VetReport {
-    vet(dir, &["shop".to_owned()]).unwrap()
+    vet(dir, &VetOptions { namespaces: vec!["shop".to_owned()], ..VetOptions::default() }).unwrap()
 }

@@ -320,7 +320,14 @@ pub(crate) fn vet(report: &VetReport) -> String {
     let mut text: String = report.problems.iter().map(|p| format!("{p}\n")).collect();
     report.warnings.iter().for_each(|w| text += &format!("{w} (warning)\n"));
     if report.problems.is_empty() {
-        text += &format!("{}, no problems\n", count_of(report.objects, "object"));
+        let objects = count_of(report.objects, "object");
+        text += &match report.unchecked {
+            0 => format!("{objects}, no problems\n"),
+            n => format!(
+                "incomplete: {objects} checked, {} not checked (see the warnings)\n",
+                count_of(n, "item")
+            ),
+        };
     }
     text + &left_alone(&report.left_alone)
 }

@@ -7,32 +7,19 @@ use render::RenderedObject;
 use report::{ObjectLine, PlanReport};
 use state::View;
 
-use crate::{
-    error::Error,
-    render::cache::RenderedCommit,
-    source::{SourceSync, bases_of},
-};
+use crate::{error::Error, render::cache::RenderedCommit, source::SourceSync};
 
 impl SourceSync {
     /// The difference between a commit of this source and its first parent. Both are read from the
     /// mirror; the second one costs only the files that changed.
     pub async fn difference(&self, commit: &CommitId, view: &View) -> Result<PlanReport, Error> {
-        let (mirror, keyring, shared) =
-            (self.mirror.clone(), self.keyring.clone(), self.render_cache.clone());
-        let (name, path) = (self.name.clone(), self.spec.path.clone());
-        let (commit, view) = (commit.clone(), view.clone());
+        let (mirror, shared) = (self.mirror.clone(), self.render_cache.clone());
+        let (commit, context) = (commit.clone(), self.render_context(view).for_preview());
         let compare = move || {
             let parent = mirror.reader()?.commit(&commit)?.parents.into_iter().next();
             let open = || mirror.reader();
             let read = |id: &CommitId, before: Option<RenderedCommit>| {
-                RenderedCommit::read_from(
-                    &open,
-                    id,
-                    &path,
-                    before,
-                    &keyring,
-                    bases_of(&mirror, &view, &name),
-                )
+                RenderedCommit::read_from(&open, id, before, &context)
             };
             let known = shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
             let new = read(&commit, known)?;

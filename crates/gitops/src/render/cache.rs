@@ -17,8 +17,9 @@ use sops::Keyring;
 use state::View;
 
 use super::{
-    kustomizations::{RenderInput, RenderedKustomizations},
-    remote_bases::RemoteBases,
+    context::RenderContext,
+    kustomizations::RenderedKustomizations,
+    root::{self, RenderInput},
     sealed::read_file,
 };
 use crate::error::Error;
@@ -37,6 +38,9 @@ const THREADS_MAX: usize = 4;
 
 /// Files that a thread takes at a time.
 const BATCH_FILES: usize = 16;
+
+/// Maximum number of warnings about unselected charts; they are stored with each commit.
+const CHART_WARNINGS_MAX: usize = 20;
 
 /// One commit, read and rendered. Cheap to clone.
 #[derive(Clone)]
@@ -67,10 +71,11 @@ impl RenderedCommit {
         commit: &CommitId,
         root: &str,
         before: Option<Self>,
-        keyring: &Keyring,
+        keyring: &Arc<Keyring>,
     ) -> Result<Self, Error> {
-        let bases = RemoteBases::new(mirror.bases(true));
-        Self::read_from(&|| mirror.reader(), commit, root, before, keyring, bases)
+        let bases = super::remote_bases::RemoteBases::new(mirror.bases(true));
+        let context = RenderContext::of_test(root, keyring.clone(), bases);
+        Self::read_from(&|| mirror.reader(), commit, before, &context)
     }
 
     /// Reads a commit: from its diff against `before` if the diff is exact, otherwise in full,
@@ -78,12 +83,10 @@ impl RenderedCommit {
     pub(crate) fn read_from(
         open: &dyn Fn() -> git::Result<Reader>,
         commit: &CommitId,
-        root: &str,
         before: Option<Self>,
-        keyring: &Keyring,
-        bases: RemoteBases,
+        context: &RenderContext,
     ) -> Result<Self, Error> {
-        let reader = open()?;
+        let (reader, root) = (open()?, context.spec.path.as_str());
         let rules = reader.read_path(commit, render::IGNORE_FILE)?.unwrap_or_default();
         let fault = match reader.at(commit, render::IGNORE_FILE)? {
             At::Link | At::Submodule => Some(Problem {
@@ -98,6 +101,9 @@ impl RenderedCommit {
         let is_wanted = |path: &str| ignore.is_manifest(path);
         let exact = |b: &Self| b.problems.is_empty() && b.diffs < DIFFS_MAX && b.rules == rules;
         let mut known = before.unwrap_or_else(|| Self::nothing(commit));
+        if context.spec.helm.is_some() && known.built.is_empty() {
+            known.built = RenderedKustomizations::of_chart(root);
+        }
         let diff = match exact(&known) && !known.blobs.is_empty() {
             // A new mirror may be missing the older commit: then all files are listed.
             true => reader.diff(&known.commit, commit, root, &is_wanted, &Limits::default()).ok(),
@@ -121,11 +127,11 @@ impl RenderedCommit {
                 known.against(files)
             }
         };
-        known.take(reader, changed, &gone, keyring)?;
-        known.built.build_on(bases);
+        known.take(reader, changed, &gone, &context.keyring)?;
+        known.built.build_on(context.bases.clone());
         let Self { built, manifests, touched, .. } = &mut known;
         let reader = &open()?;
-        let read = RenderInput { reader, commit, keyring };
+        let read = RenderInput { reader, commit, context };
         built.update(&read, moved.as_ref(), manifests, touched)?;
         if known.admitted.is_none() {
             // Any key may differ: see `suspects`.
@@ -267,7 +273,12 @@ impl RenderedCommit {
 
     /// Adds the cause to a problem. A selector cannot change; when a kustomization added labels to
     /// the selector, the user must change that line.
-    pub(crate) fn explained(&self, reader: &Reader, problem: Problem) -> Problem {
+    pub(crate) fn explained(
+        &self,
+        reader: &Reader,
+        context: &RenderContext,
+        problem: Problem,
+    ) -> Problem {
         if !(problem.field.ends_with("selector") && problem.message.contains("immutable")) {
             return problem;
         }
@@ -278,7 +289,11 @@ impl RenderedCommit {
         let by = made.and_then(|(key, found)| {
             let by = found.made_by?;
             let folder = by.rsplit_once('/').map_or("", |(folder, _)| folder);
-            let at = self.built.selector_labels(reader, &self.commit, folder, key)?;
+            let at = root::selector_labels(
+                &RenderInput { reader, commit: &self.commit, context },
+                folder,
+                key,
+            )?;
             Some((key, at))
         });
         let Some((key, at)) = by else { return problem };
@@ -301,7 +316,22 @@ impl RenderedCommit {
         self.links.iter().map(String::as_str).filter(|path| self.built.is_plain(path))
     }
 
-    /// The directories of Helm charts, whose files are not read.
+    /// The warnings about those charts that nothing selects.
+    pub(crate) fn chart_warnings(&self) -> Vec<Problem> {
+        let message = format!(
+            "this Helm chart is not deployed: list it in helmCharts of a kustomization, sync its \
+             directory with a source that sets helm.releaseName, or list it in {}",
+            render::IGNORE_FILE
+        );
+        let warning = |chart: &SmolStr| Problem {
+            file: render::helm::join(chart, render::helm::CHART_FILE),
+            message: message.clone(),
+            ..Problem::default()
+        };
+        self.charts().take(CHART_WARNINGS_MAX).map(warning).collect()
+    }
+
+    /// The directories of the Helm charts that nothing selects.
     pub(crate) fn charts(&self) -> impl Iterator<Item = &SmolStr> {
         self.built.charts()
     }

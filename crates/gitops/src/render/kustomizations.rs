@@ -6,18 +6,23 @@ use std::{
     sync::Arc,
 };
 
-use git::{At, FILE_BYTES_MAX, Limits, Reader};
+use git::{Limits, Reader};
+use helm::Session;
 use imbl::{OrdMap, OrdSet};
 use model::{CommitId, Key, Problem};
-use render::{Budget, Cost, Files, Layout, Manifests, PathContent, RemoteBase};
+use render::{Cost, Layout, Manifests, PathContent, helm::CHART_FILE};
 use smol_str::SmolStr;
-use sops::Keyring;
 
 use super::{
+    charts,
     remote_bases::{OpenBases, RemoteBases},
-    sealed::{proven, shown},
+    root::{RenderInput, Root, render_root},
 };
 use crate::error::Error;
+
+/// Maximum number of passes over a commit. A release is rendered again when an earlier pass has
+/// found its credentials, or a definition that it tests for.
+const PASSES_MAX: usize = 5;
 
 /// The kustomizations of a commit, and the paths that each rendered kustomization read. Cheap to
 /// clone.
@@ -35,32 +40,12 @@ pub(crate) struct RenderedKustomizations {
     bases: Option<Arc<RemoteBases>>,
 }
 
-/// The inputs for rendering a kustomization.
-#[derive(Clone, Copy)]
-pub(crate) struct RenderInput<'a> {
-    pub(crate) reader: &'a Reader,
-    pub(crate) commit: &'a CommitId,
-    pub(crate) keyring: &'a Keyring,
-}
-
-/// A rendered kustomization.
-struct Root {
-    /// The path of its result.
-    path: String,
-    /// The paths that the kustomization read, each with its content at that time.
-    seen: BTreeMap<SmolStr, At>,
-    /// The other repositories that the kustomization needs, each with its commit; `None` for a
-    /// repository that could not be read.
-    bases: BTreeMap<RemoteBase, Option<CommitId>>,
-    /// The problem of a repository that could not be reached but may be reached later.
-    waits: Option<Problem>,
-    /// What the kustomization used of the budget of its commit.
-    cost: Cost,
-    /// Whether the rendering had problems, which may be due to the cost of other kustomizations.
-    has_problems: bool,
-}
-
 impl RenderedKustomizations {
+    /// For a source that is the chart in a directory, and so has that one root.
+    pub(crate) fn of_chart(directory: &str) -> Self {
+        Self { layout: Layout::of_chart(directory), unsettled: true, ..Self::default() }
+    }
+
     /// Whether there is no rendered kustomization.
     pub(crate) fn is_empty(&self) -> bool {
         self.roots.is_empty()
@@ -71,29 +56,20 @@ impl RenderedKustomizations {
         self.layout.is_plain(path)
     }
 
-    /// The directories of Helm charts, which the cluster does not read.
+    /// The directories of the Helm charts that nothing selects.
     pub(crate) fn charts(&self) -> impl Iterator<Item = &SmolStr> {
-        self.layout.charts()
+        let is_read = |path: &str| self.readers.contains_key(path);
+        let is_selected = move |chart: &str| {
+            is_read(&format!("{chart}/{CHART_FILE}"))
+                || self.roots.values().any(|root| root.directories.contains_key(chart))
+        };
+        self.layout.charts().filter(move |chart| !is_selected(chart))
     }
 
     /// The directories whose kustomizations read a path.
     pub(crate) fn readers(&self, path: &str) -> Vec<String> {
         let folders = self.readers.get(path);
         folders.into_iter().flatten().map(SmolStr::to_string).collect()
-    }
-
-    /// The line at which a kustomization adds labels to the selectors of an object.
-    pub(crate) fn selector_labels(
-        &self,
-        reader: &Reader,
-        commit: &CommitId,
-        folder: &str,
-        key: &Key,
-    ) -> Option<Problem> {
-        let mut open = OpenBases::new(self.bases.as_deref()?, BTreeSet::new());
-        let keyring = Keyring::unasked();
-        let mut files = CommitFiles::of(reader, commit, &mut open, &keyring);
-        render::selector_labels(folder, &mut files, key)
     }
 
     /// Sets the other repositories for later renderings.
@@ -142,8 +118,13 @@ impl RenderedKustomizations {
     ) -> Result<Option<BTreeSet<String>>, Error> {
         let is_read = |path: &str| self.readers.contains_key(path);
         let diff = reader.diff(from, to, "", &is_read, &Limits::default())?;
-        let paths = || diff.changes.iter().map(|(path, _)| path.clone()).collect();
-        Ok(diff.problems.is_empty().then(paths))
+        let mut paths = BTreeSet::from_iter(diff.changes.into_iter().map(|(path, _)| path));
+        for chart in BTreeSet::from_iter(self.roots.values().flat_map(|r| r.directories.keys())) {
+            if reader.folder(from, chart)? != reader.folder(to, chart)? {
+                paths.insert(chart.clone());
+            }
+        }
+        Ok(diff.problems.is_empty().then_some(paths))
     }
 
     /// Renders the changed kustomizations. `moved` holds the changed paths; when it is absent, each
@@ -164,32 +145,77 @@ impl RenderedKustomizations {
         for folder in &gone {
             self.take_out(folder, manifests, touched);
         }
-        let mut stale: BTreeSet<SmolStr> =
-            wanted.iter().filter(|folder| !self.roots.contains_key(*folder)).cloned().collect();
-        match moved {
-            Some(paths) => {
-                let readers = paths.iter().filter_map(|path| self.readers.get(path.as_str()));
-                stale.extend(readers.flatten().cloned());
-            }
-            None => {
-                for (folder, root) in &self.roots {
-                    if root.is_stale(read.reader, read.commit)? {
-                        stale.insert(folder.clone());
-                    }
-                }
+        let mut stale = self.stale(read, moved)?;
+        stale.extend(wanted.into_iter().filter(|folder| !self.roots.contains_key(folder)));
+        let has_releases = manifests.releases().next().is_some();
+        let mut helm = has_releases.then(|| charts::session(read.context));
+        for _ in 0..PASSES_MAX {
+            self.render_all(&stale, read, &mut helm, manifests, touched)?;
+            let Some(session) = &mut helm else { break };
+            let has_learned = charts::learn(session, read.context, manifests);
+            let is_outdated = |root: &Root| {
+                let mut releases = manifests.file(&root.path).into_iter().flat_map(|f| &f.releases);
+                has_learned && root.has_problems
+                    || releases.any(|one| !session.is_current(&one.rendered))
+            };
+            stale = self
+                .roots
+                .iter()
+                .filter(|(_, root)| is_outdated(root))
+                .map(|(f, _)| f.clone())
+                .collect();
+            if stale.is_empty() {
+                break;
             }
         }
-        // A repository that could not be read may be available now, and so may more of the budget.
-        let lacks = |root: &Root| root.has_problems || root.bases.values().any(Option::is_none);
-        stale.extend(self.roots.iter().filter(|(_, root)| lacks(root)).map(|(f, _)| f.clone()));
-        let Some(bases) = self.bases.clone().filter(|_| !stale.is_empty()) else { return Ok(()) };
+        Ok(())
+    }
+
+    /// The rendered roots whose files have changed, and those that had problems: a repository that
+    /// could not be read may be available now, and so may more of the budget.
+    fn stale(
+        &self,
+        read: &RenderInput<'_>,
+        moved: Option<&BTreeSet<String>>,
+    ) -> Result<BTreeSet<SmolStr>, Error> {
+        let readers =
+            moved.into_iter().flatten().filter_map(|path| self.readers.get(path.as_str()));
+        let mut stale: BTreeSet<SmolStr> = readers.flatten().cloned().collect();
+        for (folder, root) in &self.roots {
+            if root.has_problems
+                || root.bases.values().any(Option::is_none)
+                || moved.is_none() && root.is_stale(read.reader, read.commit)?
+            {
+                stale.insert(folder.clone());
+            }
+        }
+        Ok(stale)
+    }
+
+    fn render_all<'a>(
+        &mut self,
+        stale: &BTreeSet<SmolStr>,
+        read: &RenderInput<'a>,
+        helm: &mut Option<Session<'a>>,
+        manifests: &mut Manifests,
+        touched: &mut BTreeSet<Key>,
+    ) -> Result<(), Error> {
+        if stale.is_empty() {
+            return Ok(());
+        }
         let stay = || self.roots.iter().filter(|(folder, _)| !stale.contains(*folder));
-        let mut spent = stay().map(|(_, root)| root.cost).sum();
+        let mut spent: Cost = stay().map(|(_, root)| root.cost).sum();
         let others = stay().flat_map(|(_, root)| root.bases.keys().cloned()).collect();
-        let mut open = OpenBases::new(&bases, others);
+        let mut open = OpenBases::new(&read.context.bases, others);
         for folder in stale {
-            self.take_out(&folder, manifests, touched);
-            self.render(&folder, read, &mut open, &mut spent, manifests, touched)?;
+            self.take_out(folder, manifests, touched);
+            let (root, result) = render_root(folder, read, &mut open, helm, spent)?;
+            spent = [spent, root.cost].into_iter().sum();
+            for path in root.paths() {
+                self.readers.entry(path.into()).or_default().insert(folder.clone());
+            }
+            self.roots.insert(folder.clone(), Arc::new(root));
+            manifests.put(Arc::new(result), touched);
         }
         Ok(())
     }
@@ -197,7 +223,7 @@ impl RenderedKustomizations {
     fn take_out(&mut self, folder: &str, manifests: &mut Manifests, touched: &mut BTreeSet<Key>) {
         let Some(root) = self.roots.remove(folder) else { return };
         manifests.remove(&root.path, touched);
-        for path in root.seen.keys() {
+        for path in root.paths() {
             let Some(readers) = self.readers.get_mut(path) else { continue };
             readers.remove(folder);
             if readers.is_empty() {
@@ -205,127 +231,4 @@ impl RenderedKustomizations {
             }
         }
     }
-
-    fn render(
-        &mut self,
-        folder: &SmolStr,
-        read: &RenderInput<'_>,
-        open: &mut OpenBases<'_>,
-        spent: &mut Cost,
-        manifests: &mut Manifests,
-        touched: &mut BTreeSet<Key>,
-    ) -> Result<(), Error> {
-        let RenderInput { reader, commit, keyring } = *read;
-        let (result, seen, wanted, budget) = loop {
-            let mut files = CommitFiles::of(reader, commit, open, keyring);
-            let mut budget = Budget::after(*spent);
-            let result = render::render_within(folder, &mut files, &mut budget);
-            let CommitFiles { seen, wanted, failed, .. } = files;
-            if let Some(error) = failed {
-                return Err(error.into());
-            }
-            if !open.fetch_missing() {
-                break (proven(result, keyring), seen, wanted, budget);
-            }
-        };
-        *spent = budget.total();
-        for path in seen.keys() {
-            self.readers.entry(path.clone()).or_default().insert(folder.clone());
-        }
-        let waits = wanted.iter().find_map(|base| open.transient_failure(base));
-        let waits = waits.map(|why| problem_of_base(&result.problems, &result.path, why));
-        let at = |base: RemoteBase| (open.commit(&base).cloned(), base);
-        let bases = wanted.into_iter().map(at).map(|(commit, base)| (base, commit)).collect();
-        let (cost, has_problems) = (budget.own(), !result.problems.is_empty());
-        let root = Root { path: result.path.clone(), seen, bases, waits, cost, has_problems };
-        self.roots.insert(folder.clone(), Arc::new(root));
-        manifests.put(Arc::new(result), touched);
-        Ok(())
-    }
-}
-
-/// The problem that shows why a kustomization waits for a base: the one at the line that names the
-/// base, if it is among the reported ones.
-fn problem_of_base(problems: &[Problem], file: &str, why: &str) -> Problem {
-    let located = problems.iter().find(|problem| problem.message.contains(why)).cloned();
-    located.unwrap_or_else(|| Problem {
-        file: file.into(),
-        message: why.into(),
-        ..Problem::default()
-    })
-}
-
-impl Root {
-    /// Whether a path that the kustomization read has changed.
-    fn is_stale(&self, reader: &Reader, commit: &CommitId) -> Result<bool, Error> {
-        for (path, before) in &self.seen {
-            if reader.at(commit, path)? != *before {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-}
-
-/// The files of a commit, and the paths that a kustomization reads.
-struct CommitFiles<'a, 'b> {
-    reader: &'a Reader,
-    commit: &'a CommitId,
-    bases: &'a mut OpenBases<'b>,
-    keyring: &'a Keyring,
-    seen: BTreeMap<SmolStr, At>,
-    /// The other repositories that the kustomization named.
-    wanted: BTreeSet<RemoteBase>,
-    /// The first error of Git; the rendering after it is not used.
-    failed: Option<git::Error>,
-}
-
-impl Files for CommitFiles<'_, '_> {
-    fn find(&mut self, path: &str) -> PathContent {
-        self.look(path).unwrap_or_else(|error| {
-            self.failed.get_or_insert(error);
-            PathContent::Nothing
-        })
-    }
-}
-
-impl<'a, 'b> CommitFiles<'a, 'b> {
-    fn of(
-        reader: &'a Reader,
-        commit: &'a CommitId,
-        bases: &'a mut OpenBases<'b>,
-        keyring: &'a Keyring,
-    ) -> Self {
-        let (seen, wanted, failed) = Default::default();
-        Self { reader, commit, bases, keyring, seen, wanted, failed }
-    }
-
-    fn look(&mut self, path: &str) -> git::Result<PathContent> {
-        if let Some((base, inner)) = RemoteBase::of(path) {
-            let found = self.bases.find(&base, inner);
-            self.wanted.insert(base);
-            return found.map(|found| shown(found, self.keyring));
-        }
-        let at = self.reader.at(self.commit, path)?;
-        self.seen.insert(path.into(), at);
-        found(self.reader, at).map(|found| shown(found, self.keyring))
-    }
-}
-
-/// The content of a path of a commit, for a kustomization.
-pub(crate) fn found(reader: &Reader, at: At) -> git::Result<PathContent> {
-    Ok(match at {
-        At::File(blob) if reader.bytes(blob)? > FILE_BYTES_MAX => {
-            PathContent::Unusable(format!("is larger than {FILE_BYTES_MAX} bytes: split it"))
-        }
-        At::File(blob) => PathContent::File(Arc::from(reader.read(blob)?)),
-        At::SourceDirectory => PathContent::SourceDirectory,
-        At::Link => PathContent::Unusable(
-            "is a symbolic link, which is not followed; use the path of its target".to_owned(),
-        ),
-        At::Submodule => PathContent::Unusable(
-            "is a submodule, which is not followed; commit its files directly".to_owned(),
-        ),
-        At::Nothing => PathContent::Nothing,
-    })
 }

@@ -2,7 +2,11 @@
 //! next commit costs only its changes.
 
 pub(crate) mod cache;
+pub(crate) mod charts;
+pub(crate) mod content;
+pub(crate) mod context;
 pub(crate) mod kustomizations;
 pub(crate) mod remote_bases;
 pub(crate) mod remote_file;
+mod root;
 pub(crate) mod sealed;

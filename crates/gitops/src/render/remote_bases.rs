@@ -13,7 +13,7 @@ use model::CommitId;
 use render::{PathContent, RemoteBase};
 use state::View;
 
-use super::{kustomizations::found, remote_file};
+use super::{content::found, remote_file};
 
 /// Maximum number of other repositories that one commit may build on. Each has at most `git`'s
 /// `BASE_BYTES_MAX`, so together they have at most 2 GiB, the limit for a source itself.
@@ -27,6 +27,8 @@ const FETCH_SECONDS_MAX: u64 = 120;
 pub(crate) struct RemoteBases {
     kept: git::Bases,
     pinned: BTreeMap<String, CommitId>,
+    /// Whether a kustomization that needs a fetch is skipped with a warning.
+    pub(crate) is_offline: bool,
 }
 
 /// The name under which the content of a single file is kept.
@@ -73,12 +75,12 @@ impl RemoteBases {
         commits.sort_by_key(|commit| commit.spec.committed_at);
         let bases = commits.into_iter().flat_map(|commit| &commit.spec.bases);
         let pinned = bases.filter_map(|(base, id)| Some((base.clone(), CommitId::parse(id)?)));
-        Self { kept, pinned: pinned.collect() }
+        Self { kept, pinned: pinned.collect(), is_offline: false }
     }
 
     /// Bases that are not pinned to any commit.
     pub(crate) fn new(kept: git::Bases) -> Self {
-        Self { kept, pinned: BTreeMap::new() }
+        Self { kept, pinned: BTreeMap::new(), is_offline: false }
     }
 
     /// Fetches the missing bases of the commits in State.
@@ -121,6 +123,11 @@ impl RemoteBases {
 
     fn remembered(&self) -> impl Iterator<Item = (RemoteBase, &CommitId)> {
         self.pinned.iter().filter_map(|(name, id)| Some((RemoteBase::named(name)?, id)))
+    }
+
+    /// The copy of a base, with its commit.
+    pub(crate) fn copy(&self, base: &RemoteBase) -> Option<(Reader, CommitId)> {
+        self.kept.cached(&base.url, reference_of(base), self.pinned.get(&base.to_string())).ok()?
     }
 
     /// The content of a path in another repository, if there is a copy.

@@ -51,7 +51,9 @@ pub(crate) fn shown(found: PathContent, keyring: &Keyring) -> PathContent {
 /// The manifests of a file, with the problems of its seals.
 pub(crate) fn proven(mut result: FileResult, keyring: &Keyring) -> FileResult {
     for file in std::mem::take(&mut result.sealed) {
-        result.problems.extend(keyring.prove(&file));
+        let problems = keyring.prove(&file);
+        result.has_broken_seal |= !problems.is_empty();
+        result.problems.extend(problems);
     }
     result
 }
@@ -95,16 +97,18 @@ impl Opener {
     }
 
     /// The object with decrypted values. An object that cannot be decrypted is returned as stored.
-    /// So is an object that is not from Git, because only verified files may be decrypted.
+    /// So is an object that was never in Git, because only verified files may be decrypted. One that a
+    /// rollback or an annotation has retained still has its seal, which no API write can set.
     pub fn open(&self, object: &Object) -> Object {
         let is_sealed = object.annotation(Seal::NAME).is_some();
         let view = self.store.view();
-        let Some(origin) = view.origin(object.key()).filter(|_| is_sealed) else {
+        let origin = view.origin(object.key());
+        if !is_sealed || origin.is_none() && object.annotation("mainstay.io/commit").is_none() {
             return object.clone();
-        };
+        }
         self.keyring.open(object).unwrap_or_else(|why| {
-            let (object_key, file, line) = (object.key(), &origin.file, origin.line);
-            tracing::error!(event = "stays sealed", object = %object_key, file, line, %why);
+            let (file, line) = origin.map(|o| (o.file.as_str(), o.line)).unwrap_or_default();
+            tracing::error!(event = "stays sealed", object = %object.key(), file, line, %why);
             object.clone()
         })
     }

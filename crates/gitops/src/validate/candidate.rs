@@ -33,6 +33,18 @@ pub(crate) enum ReadPurpose {
     Rebased(CommitId),
 }
 
+impl ReadPurpose {
+    /// Whether the commit may come from anyone, and is only shown.
+    pub(crate) fn is_preview(&self) -> bool {
+        matches!(self, Self::Plan | Self::Unsigned)
+    }
+
+    /// The commit whose signature and trailers count.
+    pub(crate) fn tip<'a>(&'a self, commit: &'a CommitId) -> &'a CommitId {
+        if let Self::Rebased(tip) = self { tip } else { commit }
+    }
+}
+
 /// A commit after the steps before validation.
 pub(crate) struct CandidateInput<'a> {
     pub(crate) rendered: &'a RenderedCommit,
@@ -44,7 +56,7 @@ pub(crate) struct CandidateInput<'a> {
 }
 
 /// The candidate for a commit of the source `name`, compared with a View.
-pub(crate) fn candidate(
+pub(crate) fn compare(
     reader: &Reader,
     view: &View,
     name: &str,
@@ -84,6 +96,7 @@ pub(crate) fn candidate(
     let manifests = rendered.manifests();
     let mut candidate =
         intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
+    candidate.warnings.extend(rendered.chart_warnings());
     super::links::check(reader, view, rendered, &mut candidate)?;
     delivery::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
     Ok(candidate)

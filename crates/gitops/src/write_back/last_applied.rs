@@ -16,7 +16,7 @@ impl SourceSync {
     pub async fn pushed_manifest(&self, key: Key, view: &View) -> Result<Option<Value>, Error> {
         let (cache, source) = (self.render_cache.clone(), self.name.clone());
         let find = move |repository: &mut SourceRepository| {
-            let view = repository.view.clone();
+            let view = repository.context.view.clone();
             let (Some(head), Some(origin), Some(live)) =
                 (view.head_of(&source), view.origin(&key), view.object(&key))
             else {

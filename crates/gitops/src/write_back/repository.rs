@@ -12,18 +12,16 @@ use delivery::{
     unpushed,
 };
 use git::{Message, Mirror, Person};
-use kinds::GitSourceSpec;
 use model::{CommitId, FileChanges, Key};
 use render::{Manifests, edit::Edit};
-use sops::Keyring;
 use state::{Quota, View};
 
 use super::{commit, commit::EditBase};
 use crate::{
     clock,
     error::Error,
-    render::cache::RenderedCommit,
-    source::{SourceSync, bases_of},
+    render::{cache::RenderedCommit, charts::render_release, context::RenderContext},
+    source::SourceSync,
     status::status_writer,
 };
 
@@ -33,10 +31,7 @@ const EDIT_TIME_MAX: Duration = Duration::from_secs(10);
 /// The mirror of one source, for a thread that may block.
 pub(crate) struct SourceRepository {
     pub(crate) mirror: Arc<Mirror>,
-    pub(crate) view: View,
-    source: String,
-    spec: GitSourceSpec,
-    keyring: Arc<Keyring>,
+    pub(crate) context: RenderContext,
     quota: Quota,
     /// The commit that was rendered last, from which the next one costs only its changes.
     rendered: Option<RenderedCommit>,
@@ -53,19 +48,29 @@ impl SourceSync {
         view: &View,
         work: impl FnOnce(&mut SourceRepository) -> T + Send + 'static,
     ) -> Result<T, Error> {
+        self.in_context(self.render_context(view), work).await
+    }
+
+    /// As [`in_repository`](Self::in_repository), with the context for the commits that it renders.
+    pub(crate) async fn in_context<T: Send + 'static>(
+        &self,
+        context: RenderContext,
+        work: impl FnOnce(&mut SourceRepository) -> T + Send + 'static,
+    ) -> Result<T, Error> {
         let mut repository = SourceRepository {
             mirror: self.mirror.clone(),
-            view: view.clone(),
-            source: self.name.clone(),
-            spec: self.current_spec(),
-            keyring: self.keyring.clone(),
+            context,
             quota: self.store.quota(),
             rendered: self.render_cache.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             lacks_commit: false,
             edit_time: Duration::ZERO,
         };
         let work = move || {
-            load_unpushed(&repository.mirror, &repository.view, &repository.source)?;
+            load_unpushed(
+                &repository.mirror,
+                &repository.context.view,
+                &repository.context.source,
+            )?;
             Ok(work(&mut repository))
         };
         tokio::task::spawn_blocking(work).await?
@@ -93,14 +98,15 @@ pub(crate) fn load_unpushed(mirror: &Mirror, view: &View, source: &str) -> git::
 impl SourceRepository {
     /// Runs a function of `delivery` on the mirror.
     pub(crate) fn for_source<T>(&mut self, work: impl FnOnce(&mut RepositoryView<'_>) -> T) -> T {
-        let (view, source) = (self.view.clone(), self.source.clone());
+        let (view, source) = (self.context.view.clone(), self.context.source.clone());
         work(&mut RepositoryView { git: self, view: &view, source: &source })
     }
 
     /// Whether the mirror has the unpushed commits of the source and the commit below them.
     pub(crate) fn has_unpushed(&self) -> git::Result<bool> {
-        let head = self.view.head_of(&self.source).map(|head| head.commit.clone());
-        let mut commits = head.into_iter().chain(unpushed::base(&self.view, &self.source));
+        let head = self.context.view.head_of(&self.context.source).map(|head| head.commit.clone());
+        let mut commits =
+            head.into_iter().chain(unpushed::base(&self.context.view, &self.context.source));
         commits.try_fold(true, |all, commit| Ok(all && self.mirror.has(&commit)?))
     }
 
@@ -130,30 +136,25 @@ impl SourceRepository {
             Some(commit) => self.render(commit)?,
             None => RenderedCommit::nothing(&commit::no_commit()),
         };
+        let reader = &self.mirror.reader()?;
         Ok(work(&EditBase {
-            reader: &self.mirror.reader()?,
+            reader,
+            release: &|release| render_release(&self.context, reader, known.commit(), release),
             known: &known,
-            view: &self.view,
-            source: &self.source,
-            spec: &self.spec,
-            keyring: &self.keyring,
+            view: &self.context.view,
+            source: &self.context.source,
+            spec: &self.context.spec,
+            keyring: &self.context.keyring,
             quota: self.quota,
             now: clock::now(),
             begins: commit.is_none(),
         }))
     }
 
-    pub(super) fn render(&mut self, commit: &CommitId) -> Result<RenderedCommit, Error> {
+    pub(crate) fn render(&mut self, commit: &CommitId) -> Result<RenderedCommit, Error> {
         let open = || self.mirror.reader();
         let before = self.rendered.clone();
-        let rendered = RenderedCommit::read_from(
-            &open,
-            commit,
-            &self.spec.path,
-            before,
-            &self.keyring,
-            bases_of(&self.mirror, &self.view, &self.source),
-        )?;
+        let rendered = RenderedCommit::read_from(&open, commit, before, &self.context)?;
         Ok(self.rendered.insert(rendered).clone())
     }
 

@@ -5,7 +5,7 @@ use model::{CommitId, Problem, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Atomic, GitSourceUnits, Kind, meta::field::Check};
+use crate::{Atomic, GitSourceUnits, Kind, helm::HelmSpec, meta::field::Check};
 
 /// Maximum length of a source name, which is the prefix of its commits' names.
 pub(super) const SOURCE_NAME_MAX: usize = 180;
@@ -40,6 +40,9 @@ pub struct GitSourceSpec {
     /// The directory in the repository to read manifests from. Defaults to the whole repository.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub path: String,
+    /// Renders `path` as a Helm chart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub helm: Option<HelmSpec>,
     /// What is accepted or rejected atomically: the `whole` commit, or each `unit`, which is a
     /// directory directly under `path`. Defaults to `whole`. Applies only to sources defined by a
     /// `GitSource` in Git.
@@ -283,6 +286,9 @@ impl Kind for GitSource {
             if let Some(text) = text.as_ref().filter(|text| !is_pair(text)) {
                 check.invalid(field, text, "must be namespace/name");
             }
+        }
+        if spec.helm.is_some() && spec.is_by_unit() {
+            check.forbidden("spec.helm", "a chart has no units: remove spec.atomic");
         }
         let wrong = |deadline: &PathDeadline| deadline.problem();
         if let Some(why) = spec.deadlines.iter().find_map(wrong) {

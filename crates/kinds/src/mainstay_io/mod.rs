@@ -15,6 +15,7 @@ mod commit;
 pub(crate) mod commit_counts;
 mod freeze;
 mod git_source;
+pub mod helm;
 pub(crate) mod order;
 mod rollout;
 pub(crate) mod unit;

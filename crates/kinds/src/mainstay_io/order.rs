@@ -212,6 +212,9 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
     for (name, text) in annotations(HOOKS) {
         match (text.trim(), HookPhase::parse(text.trim())) {
             ("Skip", _) => order.apply = Apply::Never,
+            // Argo CD needs the annotation on what a hook uses. Here, all objects of a commit exist
+            // before its first hook starts.
+            (_, Some(_)) if name == HOOKS[1] && !crate::is_workload(object.key()) => {}
             (_, Some(_)) if !may_be_hook => {
                 fault(
                     name,
@@ -229,6 +232,8 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
     }
     if let Some(text) = object.annotation(HELM_HOOK).filter(|_| may_be_hook) {
         match helm_phase(text) {
+            // The commit has chosen between the phases for an installation and an upgrade.
+            Some(_) if order.hook.is_some() && super::helm::release_of(object).is_some() => {}
             Some(phase) => order.hook = Some(hook(phase)),
             // Hooks that never run here: tests, and hooks for the removal of a chart.
             None => order.apply = Apply::Never,
@@ -454,6 +459,7 @@ mod tests {
             &[
                 ("mainstay.io/wave", "first"),
                 ("mainstay.io/depends-on", "Deployment/db"),
+                ("mainstay.io/hook", "PreSync"),
                 ("argocd.argoproj.io/hook", "PreSync"),
                 ("argocd.argoproj.io/sync-options", "Prune=maybe"),
                 ("kustomize.toolkit.fluxcd.io/ssa", "Sometimes"),
@@ -462,7 +468,7 @@ mod tests {
                 wave 0, after [], keep false, Always
                 mainstay.io/wave: "first" is not a number; use an integer such as "1" or "-1"
                 mainstay.io/depends-on: "Deployment/db" is not a valid object reference; use group/namespaces/namespace/Kind/name (apps/namespaces/default/Deployment/db), or group/Kind/name for a cluster-scoped object
-                argocd.argoproj.io/hook: a hook must be a Job or a Pod; remove the annotation from this ConfigMap
+                mainstay.io/hook: a hook must be a Job or a Pod; remove the annotation from this ConfigMap
                 argocd.argoproj.io/sync-options: unknown option "Prune=maybe"; remove it
                 kustomize.toolkit.fluxcd.io/ssa: "Sometimes": supported values: Override, Merge, IfNotPresent, Ignore
             "#]],

@@ -29,6 +29,11 @@ fn reason(api_version: &str, kind: &str) -> (&'static str, String) {
              pod-security.kubernetes.io/enforce: baseline (or restricted) instead";
         return ("kind", format!("{kind:?}: {text}"));
     }
+    if kind == "CSIDriver" {
+        let text = "CSI drivers are not supported yet; remove the driver, and use the built-in \
+             local volumes, or `nfs:` volumes, which need no driver";
+        return ("kind", format!("{kind:?}: {text}"));
+    }
     let replaced = REPLACED.iter().find(|(old, k, _)| *old == api_version && *k == kind);
     if let Some((_, _, new)) = replaced {
         let served = served().any(|i| i.kind == kind && i.api_version == *new);

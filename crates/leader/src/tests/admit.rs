@@ -32,6 +32,7 @@ fn large_commit() -> Candidate {
         problems: Vec::new(),
         warnings: Vec::new(),
         repeats: None,
+        releases: Vec::new(),
         held: None,
         purpose: Default::default(),
         hooks: Default::default(),

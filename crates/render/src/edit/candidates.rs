@@ -10,12 +10,13 @@ use super::{
     proof::texts_between,
     secret,
     site::{Candidate, Change, FindCandidates, Site},
+    values,
 };
 use crate::kustomize;
 
 /// Searches for places that contain the value already.
-pub(super) const AMENDMENTS: [FindCandidates; 6] =
-    [images, replicas, own_file, patches::amended, generators::entries, marks];
+pub(super) const AMENDMENTS: [FindCandidates; 7] =
+    [images, replicas, own_file, patches::amended, generators::entries, marks, values::candidates];
 
 /// Searches for places to which the value can be added.
 pub(super) const ADDITIONS: [FindCandidates; 1] = [patches::made];

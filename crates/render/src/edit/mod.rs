@@ -24,11 +24,12 @@ mod secret;
 mod site;
 mod text;
 mod tree;
+mod values;
 
 #[cfg(test)]
 mod tests;
 
-use k8s_openapi::api::core::v1::Namespace;
+use k8s_openapi::api::core::v1::{Namespace, Secret};
 use serde_json::Value;
 
 pub(super) use self::document::{text_of_field, without_field};
@@ -41,7 +42,7 @@ pub use self::{
     tree::Changes,
 };
 use kinds::{FieldError, Kinds, Strictness};
-use model::{Key, Object, Problem};
+use model::{Key, Object, Problem, Seal};
 
 use self::{
     candidates::{ADDITIONS, AMENDMENTS},
@@ -75,6 +76,11 @@ pub fn rewrite(
     edit: &Edit,
 ) -> Result<Rewritten, Problem> {
     match (edit, Site::of(repository, now, key)) {
+        (Edit::Create(_), None) if repository.helm.is_some() => {
+            let message =
+                format!("the source is a Helm chart: add a template for {key} and commit");
+            Err(Problem { message, ..Problem::default() })
+        }
         (Edit::Create(value), None) => {
             let wanted = admitted(repository.kinds, value.clone())?;
             lists::create(repository, now, key, value, &wanted)
@@ -100,12 +106,13 @@ pub fn rewrite(
 /// field in its own place, or else adds a patch.
 fn change(site: &Site<'_>, delta: &Delta) -> Result<Rewritten, Refusal> {
     let (change, wanted) = apply_delta(site, delta)?;
+    keeps_chart_secrets(site, &change)?;
     let whole = match site.write(&AMENDMENTS, &change, &wanted) {
         Ok((made, _)) => return Ok(made),
         Err(refusal) => refusal,
     };
     let parts = delta.parts();
-    let apart = match site.trail.is_some() && (2..=PARTS_MAX).contains(&parts.len()) {
+    let apart = match site.found.made_by.is_some() && (2..=PARTS_MAX).contains(&parts.len()) {
         true => in_parts(site, &parts),
         false => Err(Refusal::default()),
     };
@@ -115,6 +122,19 @@ fn change(site: &Site<'_>, delta: &Delta) -> Result<Rewritten, Refusal> {
     };
     let made = site.write(&ADDITIONS, &change, &wanted);
     made.map(|(made, _)| made).map_err(|made| whole.or(apart).or(made))
+}
+
+/// Rejects a change of the confidential data of a chart's object: a value or a patch would put it
+/// into Git unencrypted.
+fn keeps_chart_secrets(site: &Site<'_>, change: &Change<'_>) -> Result<(), Refusal> {
+    let is_secret = site.key.is::<Secret>() || site.found.object.annotation(Seal::NAME).is_some();
+    let is_changed = ["data", "binaryData"].iter().any(|at| change.old[at] != change.new[at]);
+    let Some(found) = site.release().filter(|_| is_secret && is_changed) else { return Ok(()) };
+    let problem = found.release.problem(format!(
+        "the data of {} comes from release {}, and must be set in an encrypted values file",
+        site.key, found.release.id
+    ));
+    Err(Refusal::invalid(site.at(), &problem))
 }
 
 /// Writes fields one after the other, each on top of the result of the last one.

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use kinds::helm::release_of;
 use model::{Key, Object, Problem};
 use serde_json::Value;
 
@@ -13,7 +14,7 @@ use super::{
     Repository,
     tree::{Changes, Tree},
 };
-use crate::{Budget, Manifests, PathContent, RenderedObject, render_file, render_within};
+use crate::{Budget, Manifests, PathContent, RenderedObject, Renderer};
 
 /// Fields that kustomizations add to all their objects.
 const MARKS: [&str; 4] = ["labels", "annotations", "matchLabels", "selector"];
@@ -129,19 +130,22 @@ fn put_together(
 ) {
     let is_new = |path: &&String| tree.changes.get(*path) != next.files.get(*path);
     let paths: Vec<String> = tree.changes.keys().filter(is_new).cloned().collect();
-    let mut folders = BTreeSet::new();
+    let (mut folders, mut budget) = (BTreeSet::new(), Budget::default());
     for path in &paths {
         match ((repository.is_plain)(path), &tree.changes[path]) {
-            (true, Some(bytes)) => next.manifests.put(Arc::new(render_file(path, bytes)), touched),
+            (true, Some(_)) => {
+                next.manifests
+                    .put(Arc::new(Renderer::File(path).render(tree, &mut budget)), touched);
+            }
             (true, None) => next.manifests.remove(path, touched),
             (false, _) => folders.extend(next.rendered.iter().cloned()),
         }
         folders.extend((repository.readers)(path));
     }
-    let mut budget = Budget::default();
     for folder in folders {
         budget = Budget::after(budget.total());
-        next.manifests.put(Arc::new(render_within(&folder, tree, &mut budget)), touched);
+        let result = Renderer::of_directory(&folder, repository.helm).render(tree, &mut budget);
+        next.manifests.put(Arc::new(result), touched);
         next.rendered.insert(folder);
     }
 }
@@ -175,6 +179,7 @@ impl Pair<'_> {
             _ => return Err(Miss::Unlike),
         };
         let others = self.changed.iter().filter(|other| *other != key && **other != now);
+        let others = others.filter(|other| !self.is_hook_of(other, key));
         let is_wrong = |other: &&Key| now == *key || !self.follows(other, key, &now);
         match others.clone().find(is_wrong) {
             Some(other) => {
@@ -183,6 +188,15 @@ impl Pair<'_> {
             }
             None => Ok(now),
         }
+    }
+
+    /// Whether an object is a hook in the Helm release of `key`. It may change with the release's
+    /// values: a migration must have the same image as its application.
+    fn is_hook_of(&self, other: &Key, key: &Key) -> bool {
+        self.after.object(other).zip(self.after.object(key)).is_some_and(|(hook, own)| {
+            kinds::order(&hook.object).hook.is_some()
+                && release_of(&own.object).is_some_and(|id| release_of(&hook.object) == Some(id))
+        })
     }
 
     /// Finds the object under the new name that a generator gives it for its new content.

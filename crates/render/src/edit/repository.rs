@@ -1,10 +1,13 @@
 //! Read access to the commit that an edit changes.
 
-use kinds::Kinds;
+use kinds::{Kinds, helm::HelmSpec};
 use model::Problem;
 use serde_json::Value;
 
-use crate::{Options, PathContent};
+use crate::{
+    Options, PathContent,
+    helm::{Release, ReleaseResult},
+};
 
 /// Gives access to the commit that [`rewrite`](super::rewrite) changes.
 #[derive(Clone, Copy)]
@@ -19,6 +22,10 @@ pub struct Repository<'a> {
     pub stays_in_root: bool,
     /// Reads the content of a path.
     pub find: &'a dyn Fn(&str) -> PathContent,
+    /// The settings of a source that is one chart.
+    pub helm: Option<&'a HelmSpec>,
+    /// Renders a Helm release.
+    pub release: &'a dyn Fn(&Release) -> ReleaseResult,
     /// Whether a file is read directly, without a kustomization for its directory.
     pub is_plain: &'a dyn Fn(&str) -> bool,
     /// Finds the directories whose kustomizations have read a path.

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     RenderedObject,
+    helm::CommitRelease,
     kustomize::{self, FilePosition, Stage, Trail},
 };
 
@@ -56,7 +57,7 @@ impl<'a> Site<'a> {
         let whole = now.manifests.with_custom(kinds, &mut std::collections::BTreeSet::new());
         let found = whole.object(key)?;
         let is_it = |value: &Value| key_of(kinds, value) == *key;
-        let trail = found.made_by.as_deref().and_then(|by| {
+        let trail = found.made_by.as_deref().filter(|_| repository.helm.is_none()).and_then(|by| {
             let (folder, _) = by.rsplit_once('/').unwrap_or(("", by));
             kustomize::trail(folder, &mut Tree::new(repository, now.files.clone()), &is_it)
         });
@@ -72,6 +73,12 @@ impl<'a> Site<'a> {
         self.trail.as_ref().map_or(&[], |trail| &trail.stages)
     }
 
+    /// The Helm release that the object belongs to.
+    pub(super) fn release(&self) -> Option<&'a CommitRelease> {
+        self.found.made_by.as_ref()?;
+        self.now.manifests.release(kinds::helm::release_of(&self.found.object)?)
+    }
+
     /// The generator entries that produced the object, the last one first.
     pub(super) fn generators(&self) -> impl Iterator<Item = &FilePosition> {
         let positions = self.trail.iter().flat_map(|trail| &trail.positions);
@@ -80,6 +87,14 @@ impl<'a> Site<'a> {
 
     /// The position of the object in a file.
     pub(super) fn object_position(&self) -> Result<ObjectPosition, Fault> {
+        if let Some(CommitRelease { release, .. }) = self.release() {
+            let values = release.layers().find(|layer| !layer.path.is_empty());
+            let file = values.map_or(&release.at.file, |layer| &layer.path);
+            return Err(format!(
+                "no value of release {} was found that makes this change; its values are in {file}",
+                release.id
+            ));
+        }
         let Some(trail) = &self.trail else {
             let text = self.tree().text(&self.found.file)?;
             return ObjectPosition::find(&self.found.file, &text, self.repository.kinds, &self.key);

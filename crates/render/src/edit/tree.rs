@@ -9,7 +9,12 @@ use super::{
     Repository,
     document::{self, Fault, ObjectPosition},
 };
-use crate::{Files, PathContent, kustomize::is_elsewhere, sealed, yaml};
+use crate::{
+    Files, PathContent,
+    helm::{Release, ReleaseResult},
+    kustomize::is_elsewhere,
+    sealed, yaml,
+};
 
 /// Changed files, by path; `None` removes a file.
 pub type Changes = BTreeMap<String, Option<Vec<u8>>>;
@@ -102,6 +107,10 @@ impl<'a> Tree<'a> {
 }
 
 impl Files for Tree<'_> {
+    fn release(&mut self, release: &Release) -> ReleaseResult {
+        (self.repository.release)(release)
+    }
+
     fn find(&mut self, path: &str) -> PathContent {
         if let Some(changed) = self.changes.get(path) {
             return match changed {

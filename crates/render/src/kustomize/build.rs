@@ -1,5 +1,7 @@
 //! Renders one kustomization with everything that it refers to.
 
+mod releases;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -8,6 +10,8 @@ use std::{
 use model::{Problem, explain};
 use serde_json::Value;
 
+use self::releases::Releases;
+pub(super) use self::releases::build_chart;
 use super::{
     Files, PathContent,
     budget::{Budget, Excess, Size},
@@ -26,6 +30,7 @@ use super::{
 };
 use crate::{
     Fault, foreign,
+    helm::Overlay,
     sealed::{self, SealedFile},
     yaml,
 };
@@ -50,6 +55,7 @@ const FIND_STEPS: usize = 50;
 const AFFIX_BYTES_MAX: usize = 253;
 
 /// The objects of one kustomization.
+#[derive(Default)]
 pub(super) struct Output {
     pub(super) set: Vec<Resource>,
     /// The problems for which the commit is rejected.
@@ -58,6 +64,7 @@ pub(super) struct Output {
     pub(super) warnings: Vec<Problem>,
     /// The sealed files that it uses.
     pub(super) sealed: Vec<Arc<SealedFile>>,
+    pub(super) releases: Releases,
 }
 
 /// Renders one kustomization.
@@ -95,6 +102,7 @@ fn run(files: &mut dyn Files, folder: &str, budget: &mut Budget, traced: bool) -
     build.put_vars(&mut set);
     *budget = build.budget;
     set.retain(|resource| !resource.is_local());
+    set.iter_mut().for_each(releases::mark);
     let mut known = BTreeSet::new();
     for twice in set.iter().filter(|resource| !known.insert(resource.id())) {
         let (file, line) = (twice.position.source.path.clone(), twice.position.line);
@@ -105,7 +113,7 @@ fn run(files: &mut dyn Files, folder: &str, budget: &mut Budget, traced: bool) -
         generate::join_base64(&mut resource.value);
         resource.annotations_to_texts();
     }
-    Output { set, problems: build.problems, warnings: build.warnings, sealed: build.sealed }
+    build.output(set)
 }
 
 /// The output of a rendering that ran out of budget. Every later step failed too, so only the first
@@ -115,7 +123,7 @@ fn exceeded(folder: &str, excess: Excess, problems: Vec<Problem>) -> Output {
     let first = problems.into_iter().find(|problem| problem.message.contains(&message));
     let file = join(folder, NAMES[0]);
     let problems = vec![first.unwrap_or(Problem { file, message, ..Problem::default() })];
-    Output { set: Vec::new(), problems, warnings: Vec::new(), sealed: Vec::new() }
+    Output { problems, ..Output::default() }
 }
 
 struct Build<'f> {
@@ -126,6 +134,8 @@ struct Build<'f> {
     /// not reported as another problem.
     incomplete: bool,
     sealed: Vec<Arc<SealedFile>>,
+    releases: Releases,
+    overlay: Overlay,
     /// The additions of `configurations` to the tables, from this kustomization and its bases.
     tables: Tables,
     /// The `vars` so far, each with its position.
@@ -146,6 +156,8 @@ impl<'f> Build<'f> {
             warnings: Vec::new(),
             incomplete: false,
             sealed: Vec::new(),
+            releases: Releases::default(),
+            overlay: Overlay::default(),
             tables: Tables::default(),
             vars: Vec::new(),
             open: Vec::new(),
@@ -153,6 +165,11 @@ impl<'f> Build<'f> {
             budget: Budget::default(),
             traced: false,
         }
+    }
+
+    fn output(self, set: Vec<Resource>) -> Output {
+        let Self { problems, warnings, sealed, releases, .. } = self;
+        Output { set, problems, warnings, sealed, releases }
     }
 
     fn report(&mut self, file: &Kustomization, field: &str, message: impl Into<String>) {
@@ -236,16 +253,21 @@ impl<'f> Build<'f> {
         mut set: Vec<Resource>,
     ) -> Vec<Resource> {
         self.open.push(folder.to_owned());
+        let outer = self.overlay.clone();
+        self.overlay = outer.with(file);
         self.problems.extend(file.misfits());
+        self.warnings.extend(file.warning.clone());
         self.resources(folder, file, &mut set);
         self.configurations(folder, file);
         self.generators(folder, file, &mut set);
+        self.charts(folder, file, &mut set);
         for (field, reference) in file.list::<String>("components", &mut self.problems) {
             set = self.component(folder, file, &field, &reference, set);
         }
         self.transform(folder, file, &mut set);
         self.transformers(folder, file, &mut set);
         self.vars(file, &mut set);
+        self.overlay = outer;
         self.open.pop();
         set
     }
@@ -385,10 +407,14 @@ impl<'f> Build<'f> {
     fn objects(&mut self, source: Arc<Source>) -> Vec<Resource> {
         let read = match foreign::is_lfs_pointer(&source.bytes) {
             true => Err(Fault { line: 0, message: foreign::NOT_IN_GIT.to_owned() }),
-            false => yaml::read_texts(&source.bytes),
+            false => yaml::read_resources(&source.bytes),
         };
         let mut documents = match read {
-            Ok(documents) => documents,
+            Ok((documents, twice)) => {
+                self.warnings
+                    .extend(twice.map(|twice| yaml::duplicate_warning(&source.path, twice)));
+                documents
+            }
             Err(Fault { line, message }) => {
                 let file = source.path.clone();
                 self.incomplete = true;

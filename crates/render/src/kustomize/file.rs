@@ -13,7 +13,7 @@ use crate::{Fault, suggest, yaml};
 pub(crate) const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
 /// The known fields of a kustomization.
-const FIELDS: [&str; 26] = [
+const FIELDS: [&str; 28] = [
     "apiVersion",
     "bases",
     "commonAnnotations",
@@ -22,6 +22,8 @@ const FIELDS: [&str; 26] = [
     "configMapGenerator",
     "configurations",
     "generatorOptions",
+    "helmCharts",
+    "helmGlobals",
     "imageTags",
     "images",
     "kind",
@@ -43,13 +45,11 @@ const FIELDS: [&str; 26] = [
 ];
 
 /// Features of kustomize that are not supported, each with an alternative.
-const REFUSED: [(&str, &str); 8] = [
+const REFUSED: [(&str, &str); 6] = [
     ("buildMetadata", "use `mainstay why` to see where an object comes from"),
     ("crds", "use replacements for name references in custom resources"),
     ("generators", "commit the output of the generator"),
-    ("helmChartInflationGenerator", "commit the output of `helm template`"),
-    ("helmCharts", "commit the output of `helm template`"),
-    ("helmGlobals", "commit the output of `helm template`"),
+    ("helmChartInflationGenerator", "use helmCharts"),
     ("openapi", "use JSON patches for lists in custom resources"),
     ("validators", "run them before you commit"),
 ];
@@ -59,6 +59,8 @@ pub(super) struct Kustomization {
     pub(super) source: Arc<Source>,
     fields: Map<String, Value>,
     line: u32,
+    /// The warning about a duplicate key.
+    pub(super) warning: Option<Problem>,
     /// Computed at the first problem.
     positions: OnceCell<Vec<yaml::Positions>>,
 }
@@ -69,7 +71,7 @@ impl Kustomization {
         let at = |line: u32, message: String| {
             Err(Problem { file: source.path.clone(), line, field: String::new(), message })
         };
-        let mut documents = match yaml::read(&source.bytes) {
+        let (mut documents, twice) = match yaml::read_manifests(&source.bytes) {
             Ok(documents) => documents,
             Err(Fault { line, message }) => return at(line, message),
         };
@@ -94,10 +96,11 @@ impl Kustomization {
                     .to_owned(),
             );
         }
-        Ok(Self { source, fields, line, positions: OnceCell::new() })
+        let warning = twice.map(|twice| yaml::duplicate_warning(&source.path, twice));
+        Ok(Self { source, fields, line, warning, positions: OnceCell::new() })
     }
 
-    fn text(&self, field: &str) -> &str {
+    pub(super) fn text(&self, field: &str) -> &str {
         self.fields.get(field).and_then(Value::as_str).unwrap_or_default()
     }
 
@@ -218,12 +221,16 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Removes fields without a value, since they have no meaning.
+/// Removes fields without a value, since they have no meaning, except in the values of a chart.
 fn without_nulls(value: Value) -> Value {
     match value {
         Value::Object(map) => {
             let kept = map.into_iter().filter(|(_, value)| !value.is_null());
-            Value::Object(kept.map(|(name, value)| (name, without_nulls(value))).collect())
+            let cleaned = kept.map(|(name, value)| match name.as_str() {
+                "valuesInline" => (name, value),
+                _ => (name, without_nulls(value)),
+            });
+            Value::Object(cleaned.collect())
         }
         Value::Array(items) => Value::Array(items.into_iter().map(without_nulls).collect()),
         other => other,

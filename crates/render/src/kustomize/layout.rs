@@ -9,12 +9,13 @@ use imbl::{OrdMap, OrdSet};
 use smol_str::SmolStr;
 
 use super::{
+    charts,
     file::{Kustomization, NAMES},
     folders::{ancestors, resolve},
     remote::is_elsewhere,
     resource::Source,
 };
-use crate::file::CHART;
+use crate::helm::CHART_FILE;
 
 /// The directories of a source that have a kustomization, and the paths to which these refer.
 ///
@@ -27,6 +28,8 @@ pub struct Layout {
     folders: OrdMap<SmolStr, BTreeMap<SmolStr, LayoutFacts>>,
     /// The directories of Helm charts.
     charts: OrdSet<SmolStr>,
+    /// The directory of the source, if its settings render it as a chart.
+    selected: Option<SmolStr>,
 }
 
 /// The data of one kustomization that the layout needs.
@@ -35,9 +38,17 @@ struct LayoutFacts {
     component: bool,
     /// The paths in the repository to which the kustomization refers.
     names: Vec<SmolStr>,
+    /// The directories in which it looks for charts.
+    charts: Vec<String>,
 }
 
 impl Layout {
+    /// The layout of a source that is one chart.
+    pub fn of_chart(directory: &str) -> Self {
+        let parts = directory.split('/').filter(|part| !matches!(*part, "" | "."));
+        Self { selected: Some(Vec::from_iter(parts).join("/").into()), ..Self::default() }
+    }
+
     /// Whether the name of a path is that of a kustomization.
     pub fn is_kustomization(path: &str) -> bool {
         NAMES.contains(&path.rsplit('/').next().unwrap_or(path))
@@ -50,15 +61,16 @@ impl Layout {
         Self::is_kustomization(path) || chart_of(path).is_some()
     }
 
-    /// The directories of Helm charts; their files are read only when a kustomization refers to
-    /// them.
+    /// The directories of Helm charts, without their subcharts.
     pub fn charts(&self) -> impl Iterator<Item = &SmolStr> {
-        self.charts.iter()
+        let is_inner = |chart: &str| ancestors(chart).any(|above| self.charts.contains(above));
+        self.charts.iter().filter(move |chart| self.selected.is_none() && !is_inner(chart))
     }
 
     /// The paths in the repository to which a kustomization refers.
     pub fn names_of(path: &str, bytes: &[u8]) -> Vec<String> {
-        layout_of(path, bytes).names.iter().map(SmolStr::to_string).collect()
+        let LayoutFacts { names, charts, .. } = layout_of(path, bytes);
+        names.iter().map(SmolStr::to_string).chain(charts).collect()
     }
 
     /// Adds a kustomization (or a chart), or replaces the one at its path; returns whether the
@@ -96,7 +108,8 @@ impl Layout {
 
     /// Whether a file is read directly: no directory above it has a kustomization or is a chart.
     pub fn is_plain(&self, path: &str) -> bool {
-        self.is_empty() || !ancestors(path).any(|folder| self.is_taken(folder))
+        self.selected.is_none()
+            && (self.is_empty() || !ancestors(path).any(|folder| self.is_taken(folder)))
     }
 
     /// Whether a kustomization or chart covers everything below a directory.
@@ -108,6 +121,9 @@ impl Layout {
     /// Components and those to which another kustomization of the source refers. A topmost
     /// directory that none of these reaches is rendered too, so that nothing is left out silently.
     pub fn roots(&self) -> BTreeSet<SmolStr> {
+        if let Some(chart) = &self.selected {
+            return [chart.clone()].into();
+        }
         let topmost = |folder: &&SmolStr| {
             folder.is_empty() || !ancestors(folder).any(|above| self.is_taken(above))
         };
@@ -157,7 +173,7 @@ impl Layout {
 
 /// The directory that a path marks as a Helm chart.
 fn chart_of(path: &str) -> Option<&str> {
-    path.strip_suffix(CHART)?.strip_suffix('/')
+    path.strip_suffix(CHART_FILE)?.strip_suffix('/')
 }
 
 fn layout_of(path: &str, bytes: &[u8]) -> LayoutFacts {
@@ -167,5 +183,11 @@ fn layout_of(path: &str, bytes: &[u8]) -> LayoutFacts {
     let (folder, _) = path.rsplit_once('/').unwrap_or(("", path));
     let names = file.references().into_iter().filter_map(|name| resolve(folder, name).ok());
     let names = names.filter(|path| !is_elsewhere(path));
-    LayoutFacts { component: file.is_component(), names: names.map(SmolStr::from).collect() }
+    let charts = charts::references(&file);
+    let charts = charts.iter().filter_map(|name| resolve(folder, name).ok()).collect();
+    LayoutFacts {
+        component: file.is_component(),
+        names: names.map(SmolStr::from).collect(),
+        charts,
+    }
 }

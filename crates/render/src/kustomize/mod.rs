@@ -10,6 +10,7 @@
 
 mod budget;
 mod build;
+mod charts;
 mod expression;
 mod fields;
 mod file;
@@ -43,6 +44,7 @@ pub use layout::Layout;
 pub use remote::RemoteBase;
 pub use trail::selector_labels;
 pub(super) use {
+    charts::inline_pointer,
     file::NAMES,
     folders::{ancestors, join, resolve},
     merge::between,
@@ -52,9 +54,13 @@ pub(super) use {
     transform::image_parts,
 };
 
+use kinds::helm::HelmSpec;
 use model::Problem;
 
-use super::{FileResult, file as plain};
+use super::{
+    FileResult, file as plain,
+    helm::{self, Release, ReleaseResult},
+};
 
 /// The content of a path of a commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +81,11 @@ pub trait Files {
     /// The content of a path. `/` separates its parts, and the empty path is the repository root. A
     /// path may lead into another repository, which [`RemoteBase::of`] finds out.
     fn find(&mut self, path: &str) -> PathContent;
+
+    /// The output of Helm for a release.
+    fn release(&mut self, release: &Release) -> ReleaseResult {
+        helm::without_helm(release)
+    }
 }
 
 /// Files that are all in memory.
@@ -122,7 +133,11 @@ pub fn render_kustomization(folder: &str, files: &mut dyn Files) -> FileResult {
 
 /// Like [`render_kustomization`], for one of several kustomizations of a commit: the rendering
 /// stops with a problem when `budget` is used up.
-pub fn render_within(folder: &str, files: &mut dyn Files, budget: &mut Budget) -> FileResult {
+pub(crate) fn render_within(
+    folder: &str,
+    files: &mut dyn Files,
+    budget: &mut Budget,
+) -> FileResult {
     let path = folders::join(folder, name_in(folder, files));
     let mut result = FileResult { path, built: true, ..FileResult::default() };
     if !budget.is_exceeded() && is_component(&result.path, files) {
@@ -132,7 +147,23 @@ pub fn render_within(folder: &str, files: &mut dyn Files, budget: &mut Budget) -
         result.warnings.push(Problem { file, line, field: "kind".into(), message: message.into() });
         return result;
     }
-    let made = build::build(files, folder, budget);
+    complete(result, build::build(files, folder, budget))
+}
+
+/// Renders the chart in a directory, as a kustomization with only that chart would.
+pub(crate) fn render_chart(
+    directory: &str,
+    spec: &HelmSpec,
+    files: &mut dyn Files,
+    budget: &mut Budget,
+) -> FileResult {
+    let path = folders::join(directory, helm::CHART_FILE);
+    let result = FileResult { path, built: true, ..FileResult::default() };
+    complete(result, build::build_chart(files, directory, spec, budget))
+}
+
+fn complete(mut result: FileResult, made: build::Output) -> FileResult {
+    result.releases = made.releases.rendered;
     if made.problems.is_empty() {
         result.sealed = made.sealed;
         admit(made.set, &mut result);
@@ -140,6 +171,9 @@ pub fn render_within(folder: &str, files: &mut dyn Files, budget: &mut Budget) -
         result.problems = made.problems;
         plain::finish(&mut result, 0);
     }
+    result.problems.extend(made.releases.problems);
+    result.is_partial = !made.releases.unchecked.is_empty();
+    result.unread.extend(made.releases.unchecked);
     result.warnings.extend(made.warnings);
     result.problems.dedup();
     result
@@ -152,7 +186,8 @@ pub fn render_within(folder: &str, files: &mut dyn Files, budget: &mut Budget) -
 ///
 /// All problems of the kustomization.
 pub fn build_values(folder: &str, files: &mut dyn Files) -> Result<Vec<Value>, Vec<Problem>> {
-    let made = build::build(files, folder, &mut Budget::default());
+    let mut made = build::build(files, folder, &mut Budget::default());
+    made.problems.extend(made.releases.problems);
     match made.problems.is_empty() {
         true => Ok(made.set.into_iter().map(|resource| resource.value).collect()),
         false => Err(made.problems),
@@ -185,11 +220,19 @@ fn admit(set: Vec<resource::Resource>, result: &mut FileResult) {
         let reader = &readers[source.path.as_str()];
         let resource::FilePosition { document, prefix, line, .. } = resource.position;
         let object_position = plain::ObjectPosition { document, prefix, line, reader };
-        plain::read_object(&object_position, resource.value, result);
+        plain::of_chart(resource.chart.as_ref(), resource.value, result, |value, result| {
+            plain::read_object(&object_position, value, result);
+        });
     }
     plain::check_seals(result);
     let built = format!(" (as rendered by {})", result.path);
-    for problem in result.problems.iter_mut().chain(&mut result.warnings) {
+    let is_of_release = |problem: &Problem| {
+        result.releases.iter().any(|one| one.release.at.file == result.path)
+            && problem.file == result.path
+    };
+    for problem in
+        result.problems.iter_mut().chain(&mut result.warnings).filter(|p| !is_of_release(p))
+    {
         problem.message.push_str(&built);
     }
     let more = readers.values().map(plain::Reader::more).sum();

@@ -8,6 +8,8 @@ use std::{
 use model::GroupKind;
 use serde_json::{Map, Value};
 
+use crate::helm::ChartOrigin;
+
 /// The namespace of an object without one.
 const DEFAULT_NAMESPACE: &str = "default";
 /// Stands for the namespace of an object that cannot have one; no real namespace can have this
@@ -79,6 +81,8 @@ struct Earlier {
 pub(super) struct Resource {
     pub(super) value: Value,
     pub(super) position: FilePosition,
+    /// The release and template, for an object of a chart.
+    pub(super) chart: Option<ChartOrigin>,
     /// The earlier identities, oldest first.
     earlier: Vec<Earlier>,
     /// The added prefixes and suffixes, in order.
@@ -111,6 +115,7 @@ impl Resource {
         Self {
             value,
             position,
+            chart: None,
             earlier: Vec::new(),
             prefixes: Vec::new(),
             suffixes: Vec::new(),
@@ -233,6 +238,7 @@ impl Resource {
 
     /// Takes over the history of the object that this one replaces.
     pub(super) fn inherit(&mut self, other: &Self) {
+        self.chart = other.chart.clone();
         self.earlier = other.earlier.clone();
         self.prefixes = other.prefixes.clone();
         self.suffixes = other.suffixes.clone();

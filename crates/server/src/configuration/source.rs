@@ -158,6 +158,7 @@ pub(crate) fn spec(config: &SourceConfig) -> GitSourceSpec {
         url: config.url.clone(),
         reference: config.reference.clone(),
         path: config.path.clone(),
+        helm: config.helm.clone(),
         interval_seconds: config.interval_seconds.and_then(|s| i64::try_from(s).ok()),
         verify: config.verify.clone(),
         fast_forward_only: config.fast_forward_only,

@@ -9,8 +9,9 @@ use model::{RequestId, Timestamp};
 use state::{ClusterConfig, Command, Entry, MAIN_SOURCE, Op, Outcome, State};
 
 use super::*;
+use crate::render::remote_bases::RemoteBases;
 use crate::{
-    validate::candidate::{CandidateInput, ReadPurpose, candidate},
+    validate::candidate::{CandidateInput, ReadPurpose, compare},
     verify::Verification,
 };
 
@@ -85,7 +86,7 @@ impl World {
             trailers: None,
             seen_at: NOW,
         };
-        candidate(&reader, self.state.view(), MAIN_SOURCE, &spec, input, &ReadPurpose::Changed)
+        compare(&reader, self.state.view(), MAIN_SOURCE, &spec, input, &ReadPurpose::Changed)
             .unwrap()
     }
 
@@ -108,10 +109,9 @@ impl World {
             &["commit", "-q", "--allow-empty", "-m", "Prune-Approved: yes\n\nPrune-Approved: yes"],
         );
         let tip = self.mirror.fetch(std::time::Duration::from_secs(60)).unwrap().tip;
-        let fresh =
-            RenderedCommit::read(&self.mirror, &tip, "", None, &Keyring::default()).unwrap();
+        let fresh = RenderedCommit::read(&self.mirror, &tip, "", None, &Arc::default()).unwrap();
         let known =
-            RenderedCommit::read(&self.mirror, &tip, "", self.known.clone(), &Keyring::default())
+            RenderedCommit::read(&self.mirror, &tip, "", self.known.clone(), &Arc::default())
                 .unwrap();
         let (all, some) = (self.candidate(&fresh), self.candidate(&known));
         assert_eq!(some.problems, all.problems);
@@ -352,13 +352,12 @@ fn bases_outside_the_source_directory_are_read_and_watched() {
         ("prod/kustomization.yaml", Some("resources: [../base]\n".to_owned())),
     ]);
     let tip = world.known.as_ref().unwrap().commit().clone();
-    let prod =
-        RenderedCommit::read(&world.mirror, &tip, "prod", None, &Keyring::default()).unwrap();
+    let prod = RenderedCommit::read(&world.mirror, &tip, "prod", None, &Arc::default()).unwrap();
     assert_eq!(prod.manifests().len(), 1);
     world.commit(&[("base/web.yaml", Some(map("web", "two")))]);
     let tip = world.known.as_ref().unwrap().commit().clone();
     let later =
-        RenderedCommit::read(&world.mirror, &tip, "prod", Some(prod), &Keyring::default()).unwrap();
+        RenderedCommit::read(&world.mirror, &tip, "prod", Some(prod), &Arc::default()).unwrap();
     let found = later.manifests().object(&Key::parse("ConfigMap/default/web").unwrap()).unwrap();
     assert_eq!(found.object.value()["data"]["text"], "two");
     // A link in the base is not followed.
@@ -367,8 +366,7 @@ fn bases_outside_the_source_directory_are_read_and_watched() {
     world.commit(&[("base/kustomization.yaml", Some(linked))]);
     let tip = world.known.as_ref().unwrap().commit().clone();
     let linked =
-        RenderedCommit::read(&world.mirror, &tip, "prod", Some(later), &Keyring::default())
-            .unwrap();
+        RenderedCommit::read(&world.mirror, &tip, "prod", Some(later), &Arc::default()).unwrap();
     let problems = linked.manifests().problems(&render::Options::default());
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(problems[0].message.starts_with("base/l is a symbolic link"), "{problems:?}");
@@ -419,10 +417,8 @@ fn remote_base_is_pinned_at_first_fetch() {
         let read = RenderedCommit::read_from(
             &|| other.reader(),
             &tip,
-            "",
             None,
-            &Keyring::default(),
-            bases,
+            &RenderContext::of_test("", Arc::default(), bases),
         )
         .unwrap();
         read.manifests().objects().next().unwrap().1.object.value()["data"]["text"].clone()
@@ -506,10 +502,8 @@ fn url_resource_is_pinned_at_first_download() {
         RenderedCommit::read_from(
             &|| world.mirror.reader(),
             tip,
-            "",
             None,
-            &Keyring::default(),
-            bases,
+            &RenderContext::of_test("", Arc::default(), bases),
         )
         .unwrap()
     };
@@ -547,7 +541,7 @@ fn whole_file_sops_encryption_is_supported_without_storing_plaintext() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/sealed");
         fs::read_to_string(folder.join(name)).unwrap()
     };
-    let keyring = Keyring::parse(&fixture("key.txt")).unwrap();
+    let keyring = Arc::new(Keyring::parse(&fixture("key.txt")).unwrap());
     let mut world = World::new();
     world.commit(&[
         ("db.yaml", Some(fixture("everything.yaml"))),

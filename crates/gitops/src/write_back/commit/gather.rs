@@ -7,17 +7,18 @@ use apiserver::{CommitFailure, WriteRequest, adoptable};
 use delivery::{freeze, intake, intake::Facts, side_effects};
 use git::Message;
 use kinds::{CommitSpec, Freeze, GitSourceSpec};
-use model::{FileChanges, Key, Object, Problem, Timestamp};
+use model::{FileChanges, Key, Object, Problem, Seal, Timestamp};
 use render::{
     PathContent,
     edit::{self, Delta, Repository, Rewritten},
+    helm::{Release, ReleaseResult},
 };
 use serde_json::Value;
 use sops::Keyring;
 use state::{MAIN_SOURCE, Origin, Quota, View};
 
 use super::{class, message, plaintext_file, plaintext_file::PlaintextFile};
-use crate::render::{cache::RenderedCommit, kustomizations, sealed::shown};
+use crate::render::{cache::RenderedCommit, content, sealed::shown};
 
 /// The error of a write that was abandoned at the deadline of its commit.
 const OUT_OF_TIME: &str = "timed out waiting for your earlier writes";
@@ -32,6 +33,8 @@ pub(crate) struct EditBase<'a> {
     pub(crate) spec: &'a GitSourceSpec,
     /// The keys that decrypt sealed files, and the recipients of new ones.
     pub(crate) keyring: &'a Keyring,
+    /// Renders a Helm release.
+    pub(crate) release: &'a dyn Fn(&Release) -> ReleaseResult,
     pub(crate) quota: Quota,
     pub(crate) now: Timestamp,
     /// Whether there is no commit yet.
@@ -48,7 +51,7 @@ impl EditBase<'_> {
             return shown(found, self.keyring);
         }
         let at = self.reader.at(self.known.commit(), path);
-        at.and_then(|at| kustomizations::found(self.reader, at))
+        at.and_then(|at| content::found(self.reader, at))
             .map(|found| shown(found, self.keyring))
             .unwrap_or_else(|error| PathContent::Unusable(format!("cannot be read: {error}")))
     }
@@ -196,6 +199,8 @@ fn rewrite(
         kinds: &kinds,
         root: &spec.path,
         stays_in_root,
+        helm: spec.helm.as_ref(),
+        release: edit_base.release,
         find: &|path| edit_base.find(path),
         is_plain: &|path| known.is_plain(path),
         readers: &|path| known.readers(path),
@@ -242,7 +247,12 @@ pub(super) fn change(
         (_, None) => return now.map(|_| edit::Edit::Delete).ok_or(CommitFailure::Gone),
         (Some(before), Some(after)) => (before, after),
     };
+    let is_sealed = now.is_some_and(|now| now.annotation(Seal::NAME).is_some());
     let mut now = now.ok_or(CommitFailure::Gone)?.value();
+    // The data of a chart's object is still sealed here, and cannot be compared or edited.
+    for field in ["data", "binaryData"].into_iter().filter(|_| is_sealed) {
+        now[field] = before[field].clone();
+    }
     let delta = Delta::between(before, after);
     let scaler = controllers::autoscaler::of_workload(view, &request.key);
     if let Some(origin) = view.origin(&request.key).filter(|o| o.open || scaler.is_some()) {

@@ -183,9 +183,10 @@ fn queued_writes_share_one_commit_and_get_individual_results() {
         ("gone.yaml", Some(map("gone", "one"))),
     ]);
     let tip = world.known().commit().clone();
-    let known = RenderedCommit::read(world.mirror(), &tip, "", None, &Keyring::default()).unwrap();
+    let known = RenderedCommit::read(world.mirror(), &tip, "", None, &Default::default()).unwrap();
     let (reader, spec) = (world.mirror().reader().unwrap(), GitSourceSpec::default());
     let edit_base = EditBase {
+        release: &render::helm::without_helm,
         quota: state::Quota::of_mebibytes(state::Quota::MEBIBYTES),
         reader: &reader,
         known: &known,
@@ -264,7 +265,8 @@ fn encrypted_secret_in_a_kustomization_stays_encrypted_after_a_write() {
     use serde_json::json;
 
     let (identity, recipient) = sops::generate("now");
-    let (keyring, recipients) = (Keyring::parse(&identity).unwrap(), [recipient]);
+    let (keyring, recipients) =
+        (std::sync::Arc::new(Keyring::parse(&identity).unwrap()), [recipient]);
     let rule = Rule::usual();
     let order = sops::Order {
         path: "s.yaml",
@@ -294,6 +296,7 @@ fn encrypted_secret_in_a_kustomization_stays_encrypted_after_a_write() {
     let known = RenderedCommit::read(world.mirror(), &tip, "", None, &keyring).unwrap();
     let (reader, spec) = (world.mirror().reader().unwrap(), GitSourceSpec::default());
     let edit_base = EditBase {
+        release: &render::helm::without_helm,
         quota: state::Quota::of_mebibytes(state::Quota::MEBIBYTES),
         reader: &reader,
         known: &known,
@@ -427,6 +430,7 @@ fn a_write_to_an_object_of_a_remote_base_becomes_a_patch() {
     assert_eq!(world.commit(&[("kustomization.yaml", Some(top))]).problems, []);
     let spec = GitSourceSpec::default();
     let edit_base = EditBase {
+        release: &render::helm::without_helm,
         quota: state::Quota::of_mebibytes(state::Quota::MEBIBYTES),
         reader: &world.mirror().reader().unwrap(),
         known: world.known(),

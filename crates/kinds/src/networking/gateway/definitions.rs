@@ -6,8 +6,9 @@
 use std::sync::{Arc, LazyLock};
 
 use model::{Object, Timestamp};
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::GATEWAY_GROUP;
 use crate::apiextensions::{custom, custom::CustomKinds};
 
 const TEXTS: [&str; 5] = [
@@ -16,6 +17,15 @@ const TEXTS: [&str; 5] = [
     include_str!("definitions/httproutes.json"),
     include_str!("definitions/grpcroutes.json"),
     include_str!("definitions/referencegrants.json"),
+];
+
+/// Kinds that repositories for other proxies contain, with their plurals and versions. Their objects
+/// are stored with a warning and have no effect, so any fields are accepted.
+const STORED_ONLY: [(&str, &str, &[&str]); 4] = [
+    ("BackendTLSPolicy", "backendtlspolicies", &["v1", "v1alpha3"]),
+    ("TCPRoute", "tcproutes", &["v1", "v1alpha2"]),
+    ("TLSRoute", "tlsroutes", &["v1", "v1alpha2", "v1alpha3"]),
+    ("UDPRoute", "udproutes", &["v1", "v1alpha2"]),
 ];
 
 /// The kinds of the built-in definitions. A definition in the cluster replaces the built-in one.
@@ -28,12 +38,42 @@ pub(crate) static KINDS: LazyLock<CustomKinds> = LazyLock::new(|| {
 /// Whether a kind is served without a definition in the cluster, so that its objects stay when the
 /// definition called `name` is deleted.
 pub fn is_served_without(name: &str) -> bool {
-    KINDS.values().any(|info| info.resource() == name)
+    // Raft logs of earlier releases delete the objects of these kinds with their definition.
+    let is_stored_only = |kind: &str| STORED_ONLY.iter().any(|(other, ..)| *other == kind);
+    KINDS.values().any(|info| info.resource() == name && !is_stored_only(&info.kind))
 }
 
 /// The built-in CustomResourceDefinitions, as they would appear in a repository.
 pub fn built_in_definitions() -> impl Iterator<Item = Value> {
-    TEXTS.into_iter().filter_map(definition)
+    TEXTS.into_iter().filter_map(definition).chain(STORED_ONLY.map(stored_only))
+}
+
+fn any_object() -> Value {
+    json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
+}
+
+fn stored_only((kind, plural, versions): (&str, &str, &[&str])) -> Value {
+    let versions = versions.iter().map(|name| {
+        json!({
+            "name": name, "served": true, "storage": *name == "v1",
+            "schema": { "openAPIV3Schema": any_object() }, "subresources": { "status": {} },
+        })
+    });
+    let names = json!({
+        "kind": kind, "listKind": format!("{kind}List"),
+        "plural": plural, "singular": kind.to_lowercase(),
+    });
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {
+            "name": format!("{plural}.{GATEWAY_GROUP}"),
+            "annotations": { "api-approved.kubernetes.io": "unapproved, stored without a schema" },
+        },
+        "spec": {
+            "group": GATEWAY_GROUP, "scope": "Namespaced",
+            "names": names, "versions": Vec::from_iter(versions),
+        },
+    })
 }
 
 fn definition(text: &str) -> Option<Value> {
@@ -42,6 +82,11 @@ fn definition(text: &str) -> Option<Value> {
     let schema = versions.iter().find_map(|version| version.get("schema")).cloned()?;
     for version in versions {
         version.as_object_mut()?.entry("schema").or_insert_with(|| schema.clone());
+        // A field of the experimental channel, which is accepted with a warning.
+        let rule = "/schema/openAPIV3Schema/properties/spec/properties/rules/items/properties";
+        if let Some(Value::Object(fields)) = version.pointer_mut(rule) {
+            fields.entry("sessionPersistence").or_insert_with(any_object);
+        }
     }
     Some(value)
 }
@@ -54,7 +99,6 @@ fn accepted(mut definition: Value) -> Option<Object> {
 #[cfg(test)]
 mod tests {
     use model::GroupKind;
-    use serde_json::json;
 
     use super::*;
     use crate::Kinds;
@@ -63,7 +107,17 @@ mod tests {
     fn built_in_crds_define_the_gateway_api_kinds() {
         let kinds: Vec<String> = KINDS.keys().map(ToString::to_string).collect();
         let group = "gateway.networking.k8s.io";
-        let wanted = ["GRPCRoute", "Gateway", "GatewayClass", "HTTPRoute", "ReferenceGrant"];
+        let wanted = [
+            "BackendTLSPolicy",
+            "GRPCRoute",
+            "Gateway",
+            "GatewayClass",
+            "HTTPRoute",
+            "ReferenceGrant",
+            "TCPRoute",
+            "TLSRoute",
+            "UDPRoute",
+        ];
         assert_eq!(kinds, wanted.map(|kind| format!("{kind}.{group}")));
     }
 

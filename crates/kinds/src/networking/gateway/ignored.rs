@@ -46,6 +46,9 @@ pub(crate) fn warn_of_ignored_fields(value: &Value, check: &mut Check) {
                 }
             }
         }
+        Some(kind @ ("BackendTLSPolicy" | "TCPRoute" | "TLSRoute" | "UDPRoute")) => {
+            check.warn("kind", format!("{kind} is stored, but mainstay's Gateways ignore it"));
+        }
         _ => {}
     }
 }

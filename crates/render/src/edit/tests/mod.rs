@@ -83,6 +83,8 @@ impl Files {
         let options = Options::default();
         assert_eq!(manifests.with_custom(&kinds, &mut BTreeSet::new()).problems(&options), []);
         let repository = Repository {
+            helm: None,
+            release: &crate::helm::without_helm,
             options: &options,
             kinds: &kinds,
             root: "",

@@ -1,0 +1,135 @@
+//! Version ranges in Helm's syntax, translated to that of the crate `semver`.
+
+use semver::{Comparator, Prerelease, Version};
+
+/// A version or a range: `1.2.3`, `1.x`, `~1.2`, `>=1 <3 || 4.0 - 4.5`.
+#[derive(Debug)]
+pub(crate) struct VersionRange {
+    text: String,
+    /// One alternative must hold with all its conditions.
+    alternatives: Vec<Vec<Condition>>,
+}
+
+#[derive(Debug)]
+struct Condition {
+    comparator: Comparator,
+    is_negated: bool,
+}
+
+impl VersionRange {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let alternatives = text.split("||").map(conditions).collect::<Option<_>>();
+        let alternatives = alternatives.ok_or_else(|| {
+            format!("invalid version {text:?}: use a version such as 1.2.3, or a range such as 1.x")
+        })?;
+        Ok(Self { text: text.trim().to_owned(), alternatives })
+    }
+
+    /// The text, if it is a single version.
+    pub(super) fn exact(&self) -> Option<&str> {
+        Version::parse(self.text.trim_start_matches('v')).ok().map(|_| self.text.as_str())
+    }
+
+    pub(crate) fn contains(&self, text: &str) -> bool {
+        let holds = |all: &Vec<Condition>, version: &Version| {
+            let allows_prereleases = all.iter().any(|one| !one.comparator.pre.is_empty());
+            (version.pre.is_empty() || allows_prereleases)
+                && all.iter().all(|one| one.holds(version))
+        };
+        version(text)
+            .is_some_and(|version| self.alternatives.iter().any(|all| holds(all, &version)))
+    }
+
+    /// The item with exactly this version, or else with the highest version in the range.
+    pub(super) fn select<'a, T>(
+        &self,
+        chart: &str,
+        items: &'a [T],
+        version_of: impl Fn(&T) -> &str,
+    ) -> Result<&'a T, String> {
+        let rank = |item: &&T| (version_of(item) == self.text, version(version_of(item)));
+        let found = items.iter().filter(|item| self.contains(version_of(item))).max_by_key(rank);
+        found.ok_or_else(|| {
+            let latest = items.iter().max_by_key(rank).map_or("none", &version_of);
+            format!(
+                "chart {chart} has no version that matches {:?}; the latest is {latest}",
+                self.text
+            )
+        })
+    }
+}
+
+impl Condition {
+    fn holds(&self, version: &Version) -> bool {
+        // `semver` compares a prerelease only with those of the same version.
+        let Comparator { major, minor, patch, pre, .. } = &self.comparator;
+        let is_same =
+            (*major, *minor, *patch) == (version.major, Some(version.minor), Some(version.patch));
+        let pre = if is_same && !pre.is_empty() { version.pre.clone() } else { Prerelease::EMPTY };
+        self.comparator.matches(&Version { pre, ..version.clone() }) != self.is_negated
+    }
+}
+
+/// Parses a version, which may begin with `v` and lack its last numbers.
+fn version(text: &str) -> Option<Version> {
+    let text = text.trim_start_matches('v');
+    ["", ".0", ".0.0"].iter().find_map(|zeros| Version::parse(&format!("{text}{zeros}")).ok())
+}
+
+fn conditions(text: &str) -> Option<Vec<Condition>> {
+    if let Some((low, high)) = text.split_once(" - ") {
+        return conditions(&format!(">={low} <={}", high.replace(" - ", "?")));
+    }
+    let (mut all, mut operator) = (Vec::new(), "");
+    for word in text.split([' ', ',']).filter(|word| !word.is_empty()) {
+        let number = word.trim_start_matches(['=', '<', '>', '~', '^', '!']);
+        if number.len() < word.len() {
+            operator = &word[..word.len() - number.len()];
+        }
+        if number.is_empty() {
+            continue;
+        }
+        let written = std::mem::take(&mut operator);
+        let sign = match written {
+            "" | "!=" => "=",
+            "~>" => "~",
+            other => other,
+        };
+        if !number.starts_with(['*', 'x', 'X']) {
+            let comparator =
+                Comparator::parse(&format!("{sign}{}", number.trim_start_matches('v')));
+            all.push(Condition { comparator: comparator.ok()?, is_negated: written == "!=" });
+        }
+    }
+    operator.is_empty().then_some(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_select_the_highest_version() {
+        let versions =
+            ["0.9.0", "1.2.0", "1.2.10", "v1.3.0", "2.0.0-rc.1", "2.0.0", "3.0.0-beta.1"];
+        for (range, expected) in [
+            ("", "2.0.0"),
+            ("*", "2.0.0"),
+            ("1.2.0", "1.2.0"),
+            ("1.3.0", "v1.3.0"),
+            ("1.2", "1.2.10"),
+            ("1.x.x", "v1.3.0"),
+            ("~1.2.0", "1.2.10"),
+            ("^1.2", "v1.3.0"),
+            (">= 1.0, < 2 != 1.3.0", "1.2.10"),
+            ("0.x || 1.0 - 1.2.5", "1.2.0"),
+            ("2.0.0-rc.1", "2.0.0-rc.1"),
+            (">0.0.0-0", "3.0.0-beta.1"),
+        ] {
+            let found = VersionRange::parse(range).unwrap().select("a", &versions, |v| v);
+            assert_eq!(found, Ok(&expected), "{range}");
+        }
+        assert!(VersionRange::parse("latest").is_err());
+        assert!(VersionRange::parse("4.x").unwrap().select("a", &versions, |v| v).is_err());
+    }
+}

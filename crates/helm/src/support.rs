@@ -1,0 +1,27 @@
+//! Digests, patterns, and asynchronous work for callers that block.
+
+use std::{io, thread};
+
+use regex::Regex;
+use sha2::{Digest, Sha256};
+
+/// The SHA-256 of some bytes, in hexadecimal.
+pub(crate) fn digest(bytes: &[u8]) -> String {
+    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Compiles a pattern from the source code.
+pub(crate) fn pattern(text: &'static str) -> Regex {
+    Regex::new(text).unwrap_or_else(|error| panic!("invalid built-in pattern: {error}"))
+}
+
+/// Runs `work` on a thread of its own, because the caller may or may not be inside a runtime.
+pub(crate) fn on_new_thread<T: Send>(work: impl AsyncFnOnce() -> T + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let running = thread::Builder::new().spawn_scoped(scope, || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            Ok(runtime.block_on(work()))
+        })?;
+        running.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
