@@ -24,15 +24,30 @@ pub fn record_owner<'a>(view: &'a View, source: &'a str) -> &'a str {
 }
 
 /// The releases of a commit that are deployed already: from Git, or by `helm install`. What a
-/// rollback has retained of a failed installation does not count.
+/// rollback has retained of a failed installation does not count, nor does a release that still
+/// waits for a hook that runs only before its installation.
 pub(crate) fn deployed(view: &View, wanted: &[DesiredObject]) -> BTreeSet<String> {
     let is_deployed = |desired: &&DesiredObject| {
         let key = desired.object.key();
         let by_helm = |live: &Object| live.annotation("meta.helm.sh/release-name").is_some();
         view.origin(key).is_some() || view.object(key).is_some_and(by_helm)
     };
-    let objects = wanted.iter().filter(is_deployed);
-    objects.filter_map(|desired| release_of(&desired.object)).map(str::to_owned).collect()
+    let blocks_installation = |desired: &&DesiredObject| {
+        let (key, events) = (desired.object.key(), desired.object.annotation(HOOK));
+        events.map(HookEvents::parse).is_some_and(|events| {
+            events.install == Some(HookPhase::PreSync) && events.upgrade.is_none()
+        }) && view.origin(key).is_some()
+            && !health::is_current(view, key)
+    };
+    let release = |desired: &DesiredObject| release_of(&desired.object).map(str::to_owned);
+    let waiting =
+        BTreeSet::from_iter(wanted.iter().filter(blocks_installation).filter_map(release));
+    wanted
+        .iter()
+        .filter(is_deployed)
+        .filter_map(release)
+        .filter(|id| !waiting.contains(id))
+        .collect()
 }
 
 /// Sets the phase of a hook whose release changes, or marks the hook as done if it is not due.

@@ -63,6 +63,8 @@ pub(crate) struct Ledger {
 pub(crate) struct Revision {
     pub(crate) documents: Vec<Document>,
     pub(crate) sealed: BTreeSet<Field>,
+    /// The checksums that the chart cannot reproduce.
+    pub(crate) checksums: BTreeSet<String>,
     pub(crate) defaults: Value,
     pub(crate) warnings: Vec<String>,
     /// A digest of the encrypted values files.

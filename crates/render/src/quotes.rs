@@ -9,7 +9,9 @@ use granit_parser::Parser;
 /// Indents the lines of the first quoted string that the parser does not accept. `None` when the
 /// text has another error.
 pub(super) fn moved_right(text: &str) -> Option<String> {
-    let read = Parser::new_from_str(text).map_while(Result::ok);
+    let read =
+        Parser::new_from_str_with_options(text, granit_parser::options! { emit_comments: false })
+            .map_while(Result::ok);
     let behind = read.filter_map(|(_, span)| span.end.byte_offset()).max().unwrap_or(0);
     let start = behind + opening(text.get(behind..)?)?;
     let end = start + closing(&text[start..])?;

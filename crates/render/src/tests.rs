@@ -196,9 +196,9 @@ metadata: {name: mine}
         expect![[r#"
             ResourceQuota default/few (shop.yaml:6)
             Role default/system:reader (shop.yaml:1)
-            problem shop.yaml:12: kind: Unsupported value: "CSIDriver": storage.k8s.io/v1 CSIDriver is not supported yet
+            problem shop.yaml:12: kind: Unsupported value: "CSIDriver": CSI drivers are not supported yet; remove the driver, and use the built-in local volumes, or `nfs:` volumes, which need no driver
             problem shop.yaml:16: apiVersion: Unsupported value: "autoscaling/v2beta2": HorizontalPodAutoscaler has moved to autoscaling/v2; use apiVersion: autoscaling/v2
-            problem shop.yaml:21: kind: Unsupported value: "CSIDriver": storage.k8s.io/v1 CSIDriver is not supported yet
+            problem shop.yaml:21: kind: Unsupported value: "CSIDriver": CSI drivers are not supported yet; remove the driver, and use the built-in local volumes, or `nfs:` volumes, which need no driver
             problem shop.yaml:25: kind: Unsupported value: "PodTemplate": v1 PodTemplate is not supported yet
             problem shop.yaml:29: kind: Forbidden: CertificateSigningRequest objects are created by the cluster: remove this one from the repository
         "#]],

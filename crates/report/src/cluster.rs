@@ -328,8 +328,12 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
         reason: status.reason,
         message: status.message,
         problems: status.problems,
-        warnings: [super::rollbacks::warnings(view, &status.warnings, None), status.warnings]
-            .concat(),
+        warnings: [
+            super::rollbacks::warnings(view, &status.warnings, None),
+            status.warnings,
+            unit_warnings(view),
+        ]
+        .concat(),
         running: running(view).map(summary),
         unhealthy: unhealthy(view, |_| true),
         counts: counts(view, |_| true),
@@ -340,6 +344,21 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
         revision: view.revision().0,
         log,
     }
+}
+
+/// The first warning of each unit, so that a directory that deploys nothing does not look healthy.
+fn unit_warnings(view: &View) -> Vec<Problem> {
+    let first = view.heads().filter_map(|(source, head)| {
+        view.get::<GitSource>("", source)?.parent()?;
+        let all = &view.commit_of(source, &head.commit)?.status.warnings;
+        let mut first = all.iter().find(|warning| !warning.file.is_empty())?.clone();
+        if all.len() > 1 {
+            first.message +=
+                &format!(" ({} more: kubectl describe gitsource {source})", all.len() - 1);
+        }
+        Some(first)
+    });
+    first.collect()
 }
 
 fn freezes(view: &View) -> Vec<FreezeSummary> {

@@ -193,3 +193,19 @@ fn vet_does_not_call_an_unread_repository_fine() {
         .iter()
         .for_each(|part| assert_has(&printed, part));
 }
+
+#[test]
+fn rollout_undo_restores_a_value_among_many_comments() {
+    let Some(cluster) = Cluster::up(1) else { return };
+    cluster.install(&[]).unwrap();
+    cluster.wait_until_healthy();
+    let comments = "  # a comment\n".repeat(2000);
+    cluster.set_values(&format!("more:\n{comments}  a: b\ngreeting: second\n")).unwrap();
+    cluster.wait_until_healthy();
+    cluster.kubectl("rollout undo deploy/shop").unwrap();
+    assert_has(&cluster.world.git(&["show", "main:app/values.yaml"]), "greeting: hi");
+    assert_eq!(
+        cluster.get("deploy shop", r".metadata.annotations.mainstay\.io/release"),
+        "default/shop"
+    );
+}

@@ -59,3 +59,13 @@ fn hooks_run_when_their_release_changes_and_install_hooks_once() {
     let rebuilt = cluster.rebuild(&cluster.key());
     assert_eq!(run_hooks(&rebuilt), ["certificates"]);
 }
+
+#[test]
+fn commit_after_an_unfinished_installation_runs_no_upgrade_hook() {
+    let Some(cluster) = Cluster::up(1) else { return };
+    let hooks = HOOKS.replace(r#""seed" "post-install""#, r#""seed" "pre-install""#);
+    cluster.install(&[("charts/shop/templates/hooks.yaml", &hooks)]).unwrap();
+    cluster.set_values("greeting: second\n").unwrap();
+    let backup = cluster.get("job backup", ".metadata.name");
+    assert_eq!(backup, "");
+}

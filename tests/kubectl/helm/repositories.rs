@@ -85,13 +85,10 @@ fn range_is_resolved_once_and_a_failover_needs_no_repository() {
     let rebuilt = cluster.rebuild(&cluster.key());
     rebuilt.set_values("greeting: rebuilt\n").unwrap();
     assert_eq!(rebuilt.version(), "1.1.0");
-    rebuilt.add_team("path: app/team");
-    rebuilt
-        .push(&[
-            ("app/team/kustomization.yaml", &kustomization),
-            ("app/team/values.yaml", "greeting: rebuilt\n"),
-        ])
-        .unwrap();
+    rebuilt.add_team("path: team, helm: {releaseName: a, namespace: free}");
+    let chart =
+        format!("{CHART}dependencies: [{{name: shop, version: 1.1.0, repository: '{url}'}}]\n");
+    rebuilt.push(&[("team/Chart.yaml", &chart)]).unwrap();
     rebuilt.until_team_reports("401 Unauthorized");
 
     cluster.world.until("every server has the archive and the schema", || {

@@ -196,3 +196,17 @@ data:
         ["ours", "{}", "[]"]
     );
 }
+
+#[test]
+fn checksum_of_a_looked_up_value_changes_only_with_the_secret() {
+    let Some(cluster) = Cluster::up(1) else { return };
+    let secret = GENERATED.replacen("randAlpha 24", r#".Values.password | default "a""#, 1);
+    cluster.install(&[(EXTRA, &secret)]).unwrap();
+    let first = cluster.generated();
+    cluster.kubectl("scale deploy/shop --replicas=1").unwrap();
+    assert_has(&cluster.world.git(&["show", "main:app/values.yaml"]), "replicaCount: 1");
+    cluster.set_values("unused: 1\n").unwrap();
+    assert_eq!(cluster.generated(), first);
+    cluster.set_values("password: b\n").unwrap();
+    assert_ne!(cluster.generated()[2], first[2]);
+}

@@ -64,8 +64,12 @@ fn served<'a>(view: &View, name: &'a str) -> Option<(GroupVersion<'a>, Registrat
 
 fn all(view: &View) -> BTreeSet<Key> {
     let stored = view.of_kind(&GroupKind::of::<APIService>(), None).map(|o| o.key().clone());
-    let built_in = kinds::group_versions().iter().copied().map(key);
-    stored.chain(built_in).chain(custom(view).map(key)).collect()
+    // The alpha versions of the Gateway API are only stored, so they are not advertised here.
+    let is_stored_only = |(group, version): GroupVersion<'_>| {
+        group == kinds::networking::gateway::GATEWAY_GROUP && version.contains("alpha")
+    };
+    let served = kinds::group_versions().iter().copied().chain(custom(view));
+    stored.chain(served.filter(|one| !is_stored_only(*one)).map(key)).collect()
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {

@@ -59,6 +59,8 @@ pub(crate) struct History<'a> {
     /// The tokens that the commit sets, by `SECRET` or `SECRET/KEY`.
     pub(crate) rotations: &'a BTreeMap<String, String>,
     pub(crate) deployed: Deployed<'a>,
+    /// [`Kept::checksums`] of the applied revision.
+    pub(crate) checksums: &'a BTreeSet<String>,
 }
 
 /// The result of [`keep`].
@@ -68,6 +70,9 @@ pub(crate) struct Kept {
     pub(crate) values: SecretValues,
     /// The fields that contain a confidential generated value.
     pub(crate) copies: BTreeSet<Field>,
+    /// The checksums that the chart cannot reproduce. With `lookup` they are random only in the
+    /// first revision, so later ones need this list.
+    pub(crate) checksums: BTreeSet<String>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -153,7 +158,7 @@ pub(crate) fn keep(
         }
     }
     kept.warnings.extend(unused_rotations(&kept.values, history));
-    kept.warnings.extend(keep_derived(first, &second, history.deployed, has_new_certificate));
+    keep_derived(first, &second, history, has_new_certificate, &mut kept);
     kept
 }
 
@@ -192,13 +197,15 @@ fn replace(all: &mut [Document], volatile: &BTreeSet<Field>, key: &Field, new: &
 }
 
 /// Keeps checksums while the release's configuration is unchanged, and CA bundles while its
-/// certificates are. Returns a warning if other fields are random too.
+/// certificates are. Warns if other fields are random too.
 fn keep_derived(
     first: &mut [Document],
     second: &[Document],
-    deployed: Deployed<'_>,
+    history: &History<'_>,
     has_new_certificate: bool,
-) -> Option<String> {
+    kept: &mut Kept,
+) {
+    let deployed = history.deployed;
     let is_unchanged = first.iter().filter(|one| one.is_configuration()).all(|one| {
         let entries = |value: &serde_json::Value| {
             ["data", "binaryData"].map(|at| value[at].as_object().cloned().unwrap_or_default())
@@ -206,7 +213,14 @@ fn keep_derived(
         deployed(one).is_some_and(|old| entries(&old) == entries(&one.value))
     });
     let mut random = Vec::new();
-    for field in differences(first, second) {
+    let mut volatile = differences(first, second);
+    let is_searched = |_| is_unchanged && !history.checksums.is_empty();
+    volatile.extend(super::fields(first, is_searched, |field, value| {
+        value.as_str().is_some_and(is_checksum)
+            && history.checksums.contains(&field.describe(first))
+    }));
+    for field in volatile {
+        kept.checksums.extend(is_checksum(&field.text(first)).then(|| field.describe(first)));
         let document = &first[field.document];
         let is_kept = if field.is_ca_bundle() {
             !has_new_certificate
@@ -224,7 +238,7 @@ fn keep_derived(
         }
     }
     let advice = "is random and not in a Secret, so it changes whenever the release does: set it in the values";
-    random.first().map(|field| format!("{field} {advice}"))
+    kept.warnings.extend(random.first().map(|field| format!("{field} {advice}")));
 }
 
 fn unused_rotations(values: &SecretValues, history: &History<'_>) -> Vec<String> {

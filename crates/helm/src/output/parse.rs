@@ -78,8 +78,8 @@ pub(crate) fn select(all: &mut Vec<Document>, options: &ReleaseOptions) -> Vec<S
             && ["Job", "Pod"].contains(&kind)
         {
             warnings.push(format!(
-                "the hook in {} is ignored: only install and upgrade hooks run",
-                document.template
+                "the {events} hook {} is ignored: only install and upgrade hooks run",
+                document.name()
             ));
         }
         runs && !options.skip_hooks

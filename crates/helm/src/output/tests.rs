@@ -22,6 +22,7 @@ struct Release {
     known: SecretValues,
     rotations: BTreeMap<String, String>,
     deployed: Vec<Document>,
+    checksums: BTreeSet<String>,
     runs: usize,
 }
 
@@ -42,10 +43,11 @@ impl Release {
             known: &self.known,
             rotations: &self.rotations,
             deployed: &deployed,
+            checksums: &self.checksums,
         };
         let kept = keep(&mut first, second, &history);
         self.known.absorb(kept.values.clone());
-        self.deployed = first;
+        (self.deployed, self.checksums) = (first, kept.checksums.clone());
         kept
     }
 

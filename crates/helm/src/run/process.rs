@@ -114,7 +114,7 @@ impl Program {
     ) -> Result<Result<String, String>, Failure> {
         confine(&[&self.path, directory], port).map_err(io::Error::other)?;
         let mut command = command(&self.path);
-        // On a kernel without Landlock's network rules, requests to other hosts end at the endpoint.
+        // Without Landlock's network rules, requests to other hosts end at the endpoint.
         let proxy = format!("http://127.0.0.1:{port}");
         command
             .envs([("HTTP_PROXY", &proxy), ("HTTPS_PROXY", &proxy)])

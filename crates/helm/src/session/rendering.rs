@@ -225,8 +225,14 @@ impl Rendering<'_, '_> {
             confidential::assume_unchanged([&mut first, &mut second], &dependent, &deployed);
         }
         let (namespace, known) = (self.release.namespace.as_str(), &self.ledger.values);
-        let history =
-            generated::History { namespace, known, rotations: &rotations, deployed: &deployed };
+        let checksums = &previous.as_ref().map(|p| p.checksums.clone()).unwrap_or_default();
+        let history = generated::History {
+            namespace,
+            known,
+            rotations: &rotations,
+            deployed: &deployed,
+            checksums,
+        };
         let kept = generated::keep(&mut first, second, &history);
         sealed.extend(kept.copies);
         // A chart may copy what `lookup` returned. Only ConfigMaps are searched, because an adopted
@@ -262,6 +268,7 @@ impl Rendering<'_, '_> {
         let revision = Revision {
             documents: first,
             sealed,
+            checksums: kept.checksums,
             warnings,
             encrypted_inputs,
             ledger,

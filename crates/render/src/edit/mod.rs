@@ -93,7 +93,9 @@ pub fn rewrite(
             let message = format!("{key} is no longer in Git");
             Err(Problem { message, ..Problem::default() })
         }
-        (Edit::Change(delta), Some(site)) => change(&site, delta).map_err(|why| why.problem(key)),
+        (Edit::Change(delta), Some(site)) => {
+            change(&site, &keeping_release(&site, delta)).map_err(|why| why.problem(key))
+        }
         (Edit::Delete, Some(site)) => {
             is_empty(&site)?;
             let removed = site.first(lists::removals(&site), Expectation::Gone);
@@ -124,6 +126,20 @@ fn change(site: &Site<'_>, delta: &Delta) -> Result<Rewritten, Refusal> {
     made.map(|(made, _)| made).map_err(|made| whole.or(apart).or(made))
 }
 
+/// A change that leaves an object in its release. `kubectl rollout undo` and `kubectl replace`
+/// would remove the annotation, which is in no file.
+fn keeping_release(site: &Site<'_>, delta: &Delta) -> Delta {
+    let Some(found) = site.release() else { return delta.clone() };
+    let old = site.found.object.value();
+    let mut new = delta.apply(Some(&old)).unwrap_or_default();
+    let annotations = serde_json::json!({ kinds::helm::RELEASE: found.release.id });
+    crate::helm::merge(
+        &mut new,
+        &serde_json::json!({ "metadata": { "annotations": annotations } }),
+    );
+    Delta::between(&old, &new)
+}
+
 /// Rejects a change of the confidential data of a chart's object: a value or a patch would put it
 /// into Git unencrypted.
 fn keeps_chart_secrets(site: &Site<'_>, change: &Change<'_>) -> Result<(), Refusal> {
@@ -144,6 +160,10 @@ fn in_parts(site: &Site<'_>, parts: &[Delta]) -> Result<Rewritten, Refusal> {
         let next = {
             let site = Site::of(site.repository, &now.0, &now.1).ok_or_else(Refusal::default)?;
             let (change, wanted) = apply_delta(&site, part)?;
+            // A chart's value may have changed this field together with an earlier one.
+            if change.old == change.new {
+                continue;
+            }
             let in_existing = site.write(&AMENDMENTS, &change, &wanted);
             in_existing.or_else(|why| {
                 site.write(&ADDITIONS, &change, &wanted).map_err(|made| why.or(made))

@@ -55,7 +55,9 @@ pub(crate) struct Entry {
 
 /// The documents of a valid text, without empty ones.
 pub(crate) fn documents(text: &str) -> Option<Vec<Document>> {
-    let mut reader = Reader { text, events: Parser::new_from_str(text), behind: 0 };
+    let events =
+        Parser::new_from_str_with_options(text, granit_parser::options! { emit_comments: false });
+    let mut reader = Reader { text, events, behind: 0 };
     let mut documents = Vec::new();
     while let Some((event, span)) = reader.next() {
         if matches!(event, Event::DocumentStart(..)) {

@@ -19,8 +19,8 @@ const TEXTS: [&str; 5] = [
     include_str!("definitions/referencegrants.json"),
 ];
 
-/// Kinds that repositories for other proxies contain, with their plurals and versions. Their objects
-/// are stored with a warning and have no effect, so any fields are accepted.
+/// Kinds that repositories for other proxies contain, with their plurals and versions. Their
+/// objects are stored with a warning and have no effect, so any fields are accepted.
 const STORED_ONLY: [(&str, &str, &[&str]); 4] = [
     ("BackendTLSPolicy", "backendtlspolicies", &["v1", "v1alpha3"]),
     ("TCPRoute", "tcproutes", &["v1", "v1alpha2"]),
