@@ -28,10 +28,14 @@ mod propose;
 mod push;
 mod put;
 mod reach;
+mod replicated;
 mod restart;
 mod services;
 mod serving;
 mod sessions;
+#[allow(dead_code, reason = "a measurement uses a part of it")]
+#[path = "../tests/cluster/replication/store.rs"]
+mod store;
 mod watchers;
 #[allow(dead_code, reason = "a measurement uses a part of it")]
 #[path = "../tests/cluster/world.rs"]
@@ -47,7 +51,7 @@ static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
 type Run = fn() -> Result<()>;
 
 /// The measurements by name.
-const ALL: [(&str, Run); 26] = [
+const ALL: [(&str, Run); 27] = [
     ("admission", admission::run),
     ("agent", agent::run),
     ("bump", folders::bumped),
@@ -68,6 +72,7 @@ const ALL: [(&str, Run); 26] = [
     ("push", push::run),
     ("put", put::run),
     ("reach", reach::run),
+    ("replicated", replicated::run),
     ("restart", restart::run),
     ("services", services::run),
     ("sessions", sessions::run),

@@ -274,3 +274,30 @@ groups:
         annotations:
           summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} is missing a backend, an address or a usable certificate"
           description: "Run `mainstay status` for details."
+      - alert: MainstayReplicationNoQuorum
+        expr: max by (namespace, service) (mainstay_replication_up) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Replicated Service {{ $labels.namespace }}/{{ $labels.service }} has no quorum"
+          description: Writes get 503. Run `mainstay replication status` to see its nodes.
+      - alert: MainstayReplicationDiverged
+        expr: max by (namespace, service, pod) (increase(mainstay_replication_divergences_total[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Pod {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.service }} has responded differently from other replicas"
+          description: Run `mainstay why` on the Service for the request.
+      - alert: MainstayReplicationRequestStuck
+        expr: max by (namespace, service) (mainstay_replication_stuck_sequence) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A request crashes every replica of {{ $labels.namespace }}/{{ $labels.service }}"
+          description: Fix the application, or run `mainstay replication skip`.
+      - alert: MainstayReplicationLogNearlyFull
+        expr: max by (namespace, service) (mainstay_replication_log_bytes) > 48 * 1024 * 1024
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The log of replicated Service {{ $labels.namespace }}/{{ $labels.service }} is more than 75% full"
+          description: Writes get 507 at 64 MiB. The Service needs a working snapshot path.

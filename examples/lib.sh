@@ -9,6 +9,8 @@ readonly WAIT_SECONDS_MAX=180
 readonly IMAGE=mainstay-quickstart/web:1
 # The image for the hooks example.
 readonly MIGRATION=mainstay-examples/migrate:1
+# The image for the replicated example.
+readonly STORE=mainstay-examples/store:1
 
 examples=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 story=$(basename "$(cd "$(dirname "$0")" && pwd)")
@@ -97,7 +99,7 @@ clean_up() {
     ms dev stop --clean
   fi
   # The quickstart may still run it.
-  docker image rm "$IMAGE" "$MIGRATION" >/dev/null 2>&1 || true
+  docker image rm "$IMAGE" "$MIGRATION" "$STORE" >/dev/null 2>&1 || true
   rm -rf "$dir" "$dir-site" "$dir-backup"
   say "clean"
   exit 0

@@ -39,6 +39,7 @@ pub use streaming;
 
 pub use agent;
 pub use ingress;
+pub use replication;
 
 pub use daemon;
 

@@ -8,7 +8,10 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Deploy", &["vet", "diff", "plan", "wait", "promote", "seal", "adopt"]),
     ("Rollback and Approval", &["rollback", "approve", "freeze", "thaw"]),
     ("Troubleshooting", &["status", "why", "history", "tree", "logs", "events", "top", "ui"]),
-    ("Cluster Management", &["backup", "restore", "volume", "keys", "rebalance", "check"]),
+    (
+        "Cluster Management",
+        &["backup", "restore", "volume", "replication", "keys", "rebalance", "check"],
+    ),
     ("Integration", &["receive", "generate", "completion"]),
     ("Other", &["version", "sim"]),
 ];

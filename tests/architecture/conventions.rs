@@ -193,8 +193,11 @@ fn is_root(path: &str) -> bool {
 
 /// Whether a test or an example passes the file to rustc itself.
 fn compiled(path: &str) -> bool {
-    let is_example = matches!(path, "examples/quickstart/web.rs" | "examples/hooks/migrate.rs");
-    is_example || path.starts_with("tests/") && named(path)
+    let is_example = matches!(
+        path,
+        "examples/quickstart/web.rs" | "examples/hooks/migrate.rs" | "examples/replicated/store.rs"
+    );
+    is_example || path.starts_with("benches/programs/") || path.starts_with("tests/") && named(path)
 }
 
 /// The files to which the `mod` items of one file may refer.

@@ -12,6 +12,7 @@ use super::{
 /// replicas.
 const PURE: &[&str] = &[
     "ingress-core",
+    "replication-core",
     "streaming",
     "cel",
     "health",
@@ -31,7 +32,7 @@ const PURE: &[&str] = &[
 ];
 
 /// Third-party crates that pure crates may use: they need no files, clocks or sockets.
-const VALUES: [&str; 27] = [
+const VALUES: [&str; 29] = [
     "base64",
     "bcrypt",
     "flate2",
@@ -44,10 +45,12 @@ const VALUES: [&str; 27] = [
     "md-5",
     "memchr",
     "once_cell",
+    "postcard",
     "regex",
     "schemars",
     "serde",
     "serde-saphyr",
+    "serde_bytes",
     "serde_json",
     "serde_json_path",
     "serde_yaml",

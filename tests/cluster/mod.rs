@@ -16,6 +16,7 @@ mod members;
 mod nodes;
 mod postgres;
 mod postgres_image;
+mod replication;
 mod servers;
 mod services;
 mod source;

@@ -116,6 +116,21 @@ impl World {
         Some(world)
     }
 
+    /// Gives every node an image with the program of one source file.
+    pub(crate) fn load_program(&self, source: &str, image: &str) {
+        let (_dir, file) = build_image(source, image);
+        for node in 1..=self.nodes {
+            run(self.harness(&[
+                "docker",
+                &node.to_string(),
+                "load",
+                "-q",
+                "-i",
+                file.to_str().unwrap(),
+            ]));
+        }
+    }
+
     /// Mounts a file system of this size at a directory; must run before the nodes boot, or they do
     /// not see it.
     pub(crate) fn small_disk(&self, folder: &Path, megabytes: u32) {
@@ -358,7 +373,12 @@ impl World {
 
     /// Resident memory of a node's server, in bytes.
     pub(crate) fn server_rss(&self, node: u8) -> u64 {
-        let pid = fs::read_to_string(self.server_dir(node).join("server.pid")).unwrap();
+        self.memory(node, &self.server_dir(node).join("server.pid"))
+    }
+
+    /// Resident memory of the process whose ID is in a file, in bytes.
+    pub(crate) fn memory(&self, node: u8, pid_file: &Path) -> u64 {
+        let pid = fs::read_to_string(pid_file).unwrap();
         let status = format!("/proc/{}/status", pid.trim());
         let text = self.inside(node, &["cat", &status]).output().unwrap().stdout;
         let text = String::from_utf8(text).unwrap();
@@ -653,23 +673,25 @@ pub(crate) fn throughout(time: Duration, what: &str, mut holds: impl FnMut() -> 
 /// The docker-archive with the test program, built once per process.
 fn image_file() -> &'static Path {
     static FILE: OnceLock<(tempfile::TempDir, PathBuf)> = OnceLock::new();
-    let make = || {
-        let dir = tempfile::tempdir().unwrap();
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/pods/testpod.rs");
-        let out = dir.path().join("testpod");
-        let options = ["-O", "-C", "target-feature=+crt-static", "-C", "strip=symbols"];
-        let mut rustc = Command::new("rustc");
-        rustc.args(["--edition", "2024"]).args(options).arg("-o").arg(&out).arg(source);
-        run(rustc);
-        let program = fs::read(out).unwrap();
-        let dirs = ["proc", "sys", "dev", "etc", "tmp"].map(|d| format!("{d}/.keep"));
-        let mut files = vec![pause_image::File { path: "testpod", mode: 0o755, bytes: &program }];
-        files.extend(dirs.iter().map(|path| pause_image::File { path, mode: 0o644, bytes: b"" }));
-        let tar = dir.path().join("image.tar");
-        fs::write(&tar, pause_image::archive(IMAGE, &files, &["/testpod"]).unwrap()).unwrap();
-        (dir, tar)
-    };
-    &FILE.get_or_init(make).1
+    &FILE.get_or_init(|| build_image("tests/pods/testpod.rs", IMAGE)).1
+}
+
+/// A docker-archive with the program of one source file.
+fn build_image(source: &str, image: &str) -> (tempfile::TempDir, PathBuf) {
+    let dir = tempfile::tempdir().unwrap();
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(source);
+    let out = dir.path().join("testpod");
+    let options = ["-O", "-C", "target-feature=+crt-static", "-C", "strip=symbols"];
+    let mut rustc = Command::new("rustc");
+    rustc.args(["--edition", "2024"]).args(options).arg("-o").arg(&out).arg(source);
+    run(rustc);
+    let program = fs::read(out).unwrap();
+    let dirs = ["proc", "sys", "dev", "etc", "tmp"].map(|d| format!("{d}/.keep"));
+    let mut files = vec![pause_image::File { path: "testpod", mode: 0o755, bytes: &program }];
+    files.extend(dirs.iter().map(|path| pause_image::File { path, mode: 0o644, bytes: b"" }));
+    let tar = dir.path().join("image.tar");
+    fs::write(&tar, pause_image::archive(image, &files, &["/testpod"]).unwrap()).unwrap();
+    (dir, tar)
 }
 
 /// A Deployment of the test program, which serves on 8080 and is ready once it answers, as YAML

@@ -459,3 +459,48 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="MainstayRouteUnhealthy",alertstate="firing",severity="warning",kind="Ingress",namespace="shop",name="web"}'
             value: 1
+  - name: MainstayReplicationNoQuorum
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_replication_up{namespace="shop",service="cart"}', values: 1x4 0x20 }
+      - { series: 'mainstay_replication_up{namespace="shop",service="cart",instance="cut-off"}', values: 0x25 }
+    promql_expr_test:
+      - { eval_time: 6m, expr: 'ALERTS{alertname="MainstayReplicationNoQuorum",alertstate="firing"}' }
+      - eval_time: 7m
+        expr: 'ALERTS{alertname="MainstayReplicationNoQuorum",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayReplicationNoQuorum",alertstate="firing",severity="critical",namespace="shop",service="cart"}'
+            value: 1
+  - name: MainstayReplicationDiverged
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_replication_divergences_total{namespace="shop",service="cart",pod="cart-0"}', values: 0x4 1x20 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayReplicationDiverged",alertstate="firing"}' }
+      - eval_time: 5m
+        expr: 'ALERTS{alertname="MainstayReplicationDiverged",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayReplicationDiverged",alertstate="firing",severity="warning",namespace="shop",service="cart",pod="cart-0"}'
+            value: 1
+  - name: MainstayReplicationRequestStuck
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_replication_stuck_sequence{namespace="shop",service="cart"}', values: 0x4 42x20 }
+    promql_expr_test:
+      - { eval_time: 5m, expr: 'ALERTS{alertname="MainstayReplicationRequestStuck",alertstate="firing"}' }
+      - eval_time: 6m
+        expr: 'ALERTS{alertname="MainstayReplicationRequestStuck",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayReplicationRequestStuck",alertstate="firing",severity="critical",namespace="shop",service="cart"}'
+            value: 1
+  - name: MainstayReplicationLogNearlyFull
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_replication_log_bytes{namespace="shop",service="cart"}', values: 40000000x4 60000000x20 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: 'ALERTS{alertname="MainstayReplicationLogNearlyFull",alertstate="firing"}' }
+      - eval_time: 10m
+        expr: 'ALERTS{alertname="MainstayReplicationLogNearlyFull",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayReplicationLogNearlyFull",alertstate="firing",severity="warning",namespace="shop",service="cart"}'
+            value: 1

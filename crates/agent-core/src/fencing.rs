@@ -220,9 +220,12 @@ pub fn uptime_at(at: Timestamp, clocks: Clocks) -> Option<Duration> {
     clocks.uptime.checked_sub(clocks.now.since(at)).filter(|_| at <= clocks.now)
 }
 
-/// The address of a node's agent.
 fn address(known: &DesiredState, name: &NodeName) -> Option<SocketAddr> {
-    let node = known.objects.get(&Key::of::<Node>("", name.as_str()))?.view::<Node>()?;
+    agent_address(known.objects.get(&Key::of::<Node>("", name.as_str()))?.view()?)
+}
+
+/// The address of a node's agent.
+pub fn agent_address(node: &Node) -> Option<SocketAddr> {
     let status = node.status.as_ref()?;
     let internal = status.addresses.as_ref()?.iter().find(|a| a.type_ == "InternalIP")?;
     let port = status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;

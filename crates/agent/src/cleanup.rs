@@ -1,6 +1,6 @@
 //! Removes everything that an agent has created on its node.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::{
     command::Netns,
@@ -10,7 +10,7 @@ use crate::{
     storage::{self, claim_directories::VOLUMES},
 };
 
-/// Whether PVC data is deleted when a node is cleaned.
+/// Whether PVC data and the logs of replicated Services are deleted when a node is cleaned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimData {
     /// The data stays in the agent's directory, where the node's next cluster finds it.
@@ -42,20 +42,22 @@ pub async fn clean(options: &Options, data: ClaimData) -> Vec<String> {
     }
     problems.extend(remove_directory(&options.memory));
     let has_data = !options.claim_count().is_ok_and(|count| count == 0);
-    if data == ClaimData::Keep && has_data {
-        problems.extend(remove_all_but(&options.dir, VOLUMES));
+    let logs = Some(options.replication_logs()).filter(|at| replication::Manager::has_logs(at));
+    let kept = Vec::from_iter(has_data.then(|| options.dir.join(VOLUMES)).into_iter().chain(logs));
+    if data == ClaimData::Keep && !kept.is_empty() {
+        problems.extend(remove_all_but(&options.dir, &kept));
     } else {
         problems.extend(remove_directory(&options.dir));
     }
     problems
 }
 
-fn remove_all_but(directory: &Path, kept: &str) -> Vec<String> {
+fn remove_all_but(directory: &Path, kept: &[PathBuf]) -> Vec<String> {
     let entries = match std::fs::read_dir(directory) {
         Ok(entries) => entries.flatten(),
         Err(e) => return vec![format!("{}: {e}", directory.display())],
     };
-    let others = entries.filter(|entry| entry.file_name() != kept);
+    let others = entries.filter(|entry| !kept.contains(&entry.path()));
     let remove = |entry: std::fs::DirEntry| {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             remove_directory(&entry.path())

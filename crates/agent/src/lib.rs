@@ -2,7 +2,7 @@
 //!
 //! In: the desired state of this node. Out: reports of the node's state. This crate performs the
 //! effects of the state machines in `agent_core` on Docker, the disk and the network, and leaves
-//! the decisions to them. It uses neither Raft nor Git. [`Agent::start`] is the entry point.
+//! the decisions to them. [`Agent::start`] is the entry point.
 #![expect(
     clippy::disallowed_methods,
     reason = "I/O: runs containers and tools, reads the clock and the host, writes volumes"
@@ -26,6 +26,7 @@ mod pod_certificate;
 pub mod pod_workers;
 pub mod preflight;
 pub mod probes;
+mod replicas;
 pub mod runtime;
 pub mod serve;
 pub mod session;

@@ -75,6 +75,11 @@ impl Options {
         ClaimDirectories::new(self.dir.join(VOLUMES))
     }
 
+    /// The directory with the logs of replicated Services.
+    pub fn replication_logs(&self) -> PathBuf {
+        self.dir.join("replication")
+    }
+
     /// The number of directories with PVC data, those in the trash included.
     pub fn claim_count(&self) -> std::io::Result<usize> {
         let claims = self.claims();

@@ -451,7 +451,7 @@ async fn do_step<E: ContainerEngine>(
             }
             return started;
         }
-        (Step::StartContainer { id, .. }, _) => return runtime.engine().start(id).await,
+        (Step::StartContainer { id, .. }, _) => return runtime.start_container(want, id).await,
         (Step::WriteVolumes, _) => runtime.write_volumes(want).await,
         (Step::CreateSandbox, _) => runtime.create_sandbox(want, ip).await,
         (Step::CreateContainer { .. }, Some(make)) => runtime.create_container(want, make).await,

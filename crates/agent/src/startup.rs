@@ -35,6 +35,7 @@ use crate::{
     network,
     options::Options,
     pod_workers::{self, PodsHandle},
+    replicas::{Replicas, routes},
     runtime::{PodRuntime, docker::DockerRuntime, engine::ContainerService},
     serve::{self, authorization::Readers},
     session::{cache::Cache, saver::Saver, servers::Servers},
@@ -141,7 +142,14 @@ impl Agent {
         let docker = wait_for_docker(&options, &stop).await?;
         let api_servers = Servers::new(api_tls.clone(), known_servers.clone());
         let readers = Readers::new(api_servers.clone(), options.node.clone());
-        let machine = PodRuntime::new(docker.clone(), options.disk()).with_servers(api_servers);
+        let (reports, outbox) = mpsc::channel(REPORTS_MAX);
+        let path = options.replication_logs().display().to_string();
+        let replicas = Replicas::open(&options, docker.clone(), api_tls.clone(), reports.clone())
+            .map_err(|cause| StartError::Directory { path, cause })?;
+        let replication = replicas.manager.clone();
+        let machine = PodRuntime::new(docker.clone(), options.disk())
+            .with_servers(api_servers)
+            .with_replication(replication.clone());
         let (calls, probes) = (docker.calls(), machine.probes());
         let engine = docker.version().await.unwrap_or_default();
         let facts = facts::find(options.node.clone(), options.address, &engine, &options.dir, port);
@@ -176,6 +184,7 @@ impl Agent {
             requests: ingress.as_ref().map(Ingress::counts),
             supplies: upkeep.supplies(),
             claims: options.claims(),
+            replication: replication.clone(),
         };
         upkeep.start(&mut tasks, stop.clone());
         let fencing = Fencing::open(&options, pods.clone()).await;
@@ -188,9 +197,10 @@ impl Agent {
             &vitals,
             readers,
             pages(&vitals),
-            storage::archive::router(options.claims(), pods.clone(), volumes_changed.clone()),
+            storage::archive::router(options.claims(), pods.clone(), volumes_changed.clone())
+                .merge(routes::for_operators(replication.clone())),
         );
-        let router = router.merge(fencing.router());
+        let router = router.merge(fencing.router()).merge(routes::for_nodes(replication));
         tasks.spawn(serve::run(listener, serve_tls, router, stop.clone()));
         let own_pods = pods.clone();
         let (shutting_down, is_shutting_down) = watch::channel(false);
@@ -206,7 +216,6 @@ impl Agent {
             ingress: ingress.as_ref().map(|_| ingress_condition(&ingress::Report::default())),
         };
         let cache = Cache::new(&options.dir, &options.memory);
-        let (reports, outbox) = mpsc::channel(REPORTS_MAX);
         let executor = Executor {
             reports,
             servers,
@@ -217,6 +226,7 @@ impl Agent {
             pods,
             volumes,
             network: NodeNetwork::new(options.clone(), ingress, loads, names),
+            replicas,
         };
         let main = MainLoop {
             manager: NodeManager::new(config, clock::now()),

@@ -157,6 +157,11 @@ fn started_images(pod: &Pod) -> impl Iterator<Item = String> {
         .filter_map(|container| container.image.clone())
 }
 
+/// Whether a workload has data in volumes, or in the log of a replicated Service.
+pub(crate) fn has_state(view: &View, workload: &Object) -> bool {
+    has_data(workload) || crate::replicated::is_replicated(view, workload)
+}
+
 /// Records in the rollout of a commit what the pods of its workloads with data have done. The pods
 /// may be gone when a rollback needs to know.
 pub(crate) fn record(view: &View, name: &CommitName, rollout: &mut CommitRollout) {
@@ -167,7 +172,7 @@ pub(crate) fn record(view: &View, name: &CommitName, rollout: &mut CommitRollout
     let origins = kinds::workloads().into_iter().flat_map(|kind| view.origins_of(&kind));
     let own =
         origins.filter(|(_, o)| o.source == name.source && o.rollouts.last() == Some(&name.id));
-    for workload in own.filter_map(|(key, _)| view.object(key)).filter(|one| has_data(one)) {
+    for workload in own.filter_map(|(key, _)| view.object(key)).filter(|one| has_state(view, one)) {
         let (DataUse { was_ready, images }, path) =
             (DataUse::now(view, workload), workload.key().to_path());
         if !images.is_empty() && rollout.started_images.len() < WORKLOADS_MAX {

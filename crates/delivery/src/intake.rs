@@ -144,6 +144,7 @@ pub fn candidate(
     let settings = Settings::of(&trailers, &per_commit, policy, deadline_of);
     problems.extend(settings.problems);
     problems.extend(order::problems(view, name, manifests, &wanted));
+    problems.extend(crate::replicated::problems(view, name, manifests, &wanted));
     problems.extend(wanted.iter().filter_map(|desired| view.claimed(desired)));
     if name != MAIN_SOURCE {
         let changed = wanted.iter().filter(|desired| differs(view, desired));

@@ -37,6 +37,7 @@ pub mod rebuild;
 pub mod release_hooks;
 mod removal_parts;
 mod replay;
+mod replicated;
 pub mod repository;
 pub mod rollback;
 pub mod rollout;

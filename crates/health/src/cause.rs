@@ -105,11 +105,14 @@ fn of_readiness(pod: &Pod) -> Option<Cause> {
         status.conditions.iter().flatten().find(|c| {
             matches!(c.type_.as_str(), "Ready" | "ContainersReady") && c.message.is_some()
         })?;
+    let is_gated = unready.reason.as_deref() == Some("ReadinessGatesNotReady");
+    let replica = pod::condition(pod, kinds::replication::POD_CONDITION)
+        .filter(|c| is_gated && c.status == "False");
     let containers = status.container_statuses.iter().flatten();
     let starts = containers.filter_map(|c| c.state.as_ref()?.running.as_ref()?.started_at.as_ref());
     let times = starts.max().zip(unready.last_transition_time.as_ref());
     let is_fault = times.is_some_and(|(start, since)| since > start);
-    Some(Cause { is_fault, ..Cause::of_condition(unready, "NotReady") })
+    Some(Cause { is_fault, ..Cause::of_condition(replica.unwrap_or(unready), "NotReady") })
 }
 
 /// The pod that best explains why a workload is not ready: the newest pod with a fault, or else the

@@ -101,6 +101,7 @@ pub use mainstay_io::{
         Apply, FORCE, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault, is_forced,
         order, order_faults,
     },
+    replication,
     unit::{Atomic, GitSourceUnits},
 };
 pub use meta::{

@@ -102,6 +102,10 @@ pub trait StateMachine: Send + Sync + 'static {
     /// all servers can read ([`RaftNode::format`]).
     const FORMAT: u16 = FORMAT_MIN;
 
+    /// Whether every release with this state machine reads an encrypted log, so that it is
+    /// encrypted from the first entry.
+    const IS_ALWAYS_ENCRYPTED: bool = false;
+
     /// Applies one committed entry and returns the response for its proposer.
     ///
     /// Must be deterministic and must never panic: a bad entry is in every server's log. Applying

@@ -70,6 +70,9 @@ impl<M: StateMachine> RaftNode<M> {
         if keys.is_empty() {
             config.key_file.create(&keys, &*config.disk)?;
         }
+        if M::IS_ALWAYS_ENCRYPTED {
+            keys.turn_on();
+        }
         // The earlier process has released the directory, so it acknowledged no leader after this
         // time.
         let hold = if log.vote().is_some() { VOTE_HOLD_MAX } else { Duration::ZERO };

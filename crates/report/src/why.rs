@@ -65,6 +65,7 @@ pub fn why(
     for pod in pods_of(view, object).into_iter().take(PODS_MAX) {
         about_pod(view, pod, verdicts, &mut steps);
     }
+    steps.extend(other_replicas(view, object).take(PODS_MAX));
     let own = (!object.key().is::<Pod>()).then_some(object);
     let start = own.or_else(|| controller(view, object));
     let chain: Vec<&Object> =
@@ -140,6 +141,10 @@ fn about_pod(
         says += &format!(": {}", line.message);
     }
     steps.push(step("Pod", name(object), says));
+    steps.extend(
+        replica(object)
+            .filter(|step| line.message.is_empty() || !step.says.contains(&line.message)),
+    );
     let gates = pod.spec.as_ref().and_then(|spec| spec.scheduling_gates.as_ref());
     if line.node.is_none() && gates.is_none_or(Vec::is_empty) {
         steps.extend(nodes(verdicts(object)));
@@ -241,6 +246,29 @@ fn warnings(view: &View, object: &Object, steps: &mut Vec<WhyStep>) {
         step("warning", event.reason.as_deref().unwrap_or_default(), format!("{message}{times}"))
     });
     steps.extend(warnings);
+}
+
+/// The problem of a pod as a replica of a replicated Service.
+fn replica(object: &Object) -> Option<WhyStep> {
+    let conditions = object.view::<Pod>()?.status.as_ref()?.conditions.as_ref()?;
+    let found = conditions.iter().find(|one| one.type_ == kinds::replication::POD_CONDITION)?;
+    Some(step(
+        "replica",
+        name(object),
+        format!("{}: {}", found.reason.as_ref()?, found.message.as_ref()?),
+    ))
+}
+
+/// The problems of a Service's replicas, or of those of a workload that are not described in full.
+fn other_replicas<'a>(view: &'a View, object: &'a Object) -> impl Iterator<Item = WhyStep> {
+    let selected = object.view().into_iter().flat_map(|service| {
+        let pods = view.list::<Pod>(Some(&object.key().namespace));
+        pods.filter(|(_, pod)| kinds::replication::selects(service, pod.metadata.labels.as_ref()))
+    });
+    selected
+        .map(|(pod, _)| pod)
+        .chain(pods_of(view, object).into_iter().skip(PODS_MAX))
+        .filter_map(replica)
 }
 
 /// The line of the file, the commit and its author.

@@ -40,6 +40,8 @@ mod outages;
 mod partitions;
 mod questions;
 mod random;
+#[cfg(test)]
+mod replication;
 mod repository;
 mod rollback;
 mod rollback_checks;

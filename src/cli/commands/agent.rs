@@ -295,6 +295,13 @@ fn stop(dir: &Path, clean: bool) -> Result<(), Error> {
     // Nothing that is removed depends on the address.
     let options = options(dir, &config, Ipv4Addr::LOCALHOST.into())?;
     let problems = machine::runtime()?.block_on(agent::clean(&options, agent::ClaimData::Keep));
+    if options.replication_logs().exists() {
+        let logs = options.replication_logs();
+        eprintln!(
+            "{} still contains the logs of replicated Services; delete it if they are no longer needed",
+            logs.display()
+        );
+    }
     let kept = options.claim_count().unwrap_or_default();
     if kept > 0 {
         eprintln!(

@@ -23,6 +23,7 @@ pub(crate) mod preflight;
 pub(crate) mod promote;
 pub(crate) mod rebalance;
 pub(crate) mod receive;
+pub(crate) mod replication;
 pub(crate) mod rollback;
 pub(crate) mod seal;
 pub(crate) mod server;

@@ -71,6 +71,8 @@ pub enum Event {
     },
     /// The state of the Ingress ports changed.
     IngressPorts(ConditionState),
+    /// The logs of replicated Services on the node changed; the text lists them.
+    ReplicationLogs(String),
     /// The runtime's images were listed.
     Images(Vec<ContainerImage>),
     /// The pressure conditions that are currently true.

@@ -151,6 +151,10 @@ impl NodeManager {
             }
             Event::NetworkFailed => self.finish_sync(),
             Event::Proxy { status, repaired } => self.update_proxy(status, &repaired, now),
+            Event::ReplicationLogs(logs) => {
+                self.status.logs = (!logs.is_empty()).then_some((logs, now));
+                self.report_node(now);
+            }
             Event::IngressPorts(state) => {
                 self.status.ingress = Some((state, now));
                 self.report_node(now);

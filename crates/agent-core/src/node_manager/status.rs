@@ -48,6 +48,8 @@ pub(super) struct StatusInputs {
     pub(super) reach_since: Timestamp,
     /// The state of the Ingress ports and the time of its last change; `None` without a proxy.
     pub(super) ingress: Option<(ConditionState, Timestamp)>,
+    /// The logs of replicated Services, and the time of their last change.
+    pub(super) logs: Option<(String, Timestamp)>,
     pub(super) is_shutting_down: bool,
     /// Whether each pressure condition is true, and since when.
     pressures: BTreeMap<Condition, (bool, Timestamp)>,
@@ -65,6 +67,7 @@ impl StatusInputs {
             proxy: ProxyStatus::default(),
             reach_since: now,
             ingress: None,
+            logs: None,
             is_shutting_down: false,
             pressures: Condition::ALL.into_iter().map(|kind| (kind, (false, now))).collect(),
             started: now,
@@ -98,7 +101,11 @@ impl StatusInputs {
         let ingress = self.ingress.clone().map(|(state, since)| state.since(since));
         let sizes = self.sizes_condition().since(self.started);
         let conditions = pressures.chain(ready).chain(reach).chain(ingress).chain([sizes]);
-        status.conditions = Some(conditions.collect());
+        let kind = kinds::replication::NODE_CONDITION;
+        let logs = self.logs.clone().map(|(message, since)| {
+            ConditionState { kind, is_true: true, reason: "LogsOnDisk", message }.since(since)
+        });
+        status.conditions = Some(conditions.chain(logs).collect());
         Box::new(status)
     }
 

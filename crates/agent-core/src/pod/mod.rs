@@ -12,6 +12,7 @@ pub mod probe;
 pub(crate) mod progress;
 pub(crate) mod pull_policy;
 pub mod registry;
+pub mod replica;
 pub mod resources;
 pub mod restart;
 pub mod sandbox;

@@ -11,6 +11,7 @@ use super::node_network::NodeNetwork;
 use crate::{
     fencing::Fencing,
     pod_workers::{DriverEnd, PodsHandle},
+    replicas::Replicas,
     runtime::docker::DockerRuntime,
     session::saver::Saver,
     storage::inventory::Inventory,
@@ -31,6 +32,7 @@ pub(crate) struct Executor {
     pub(crate) pods: PodsHandle<DockerRuntime>,
     pub(crate) volumes: Inventory,
     pub(crate) network: NodeNetwork,
+    pub(crate) replicas: Replicas,
 }
 
 impl Executor {
@@ -63,7 +65,9 @@ impl Executor {
             Effect::CreateNetwork(ranges) => return Some(self.create_network(ranges).await),
             Effect::StartProxy(ranges) => self.network.start_proxy(ranges),
             Effect::ConfigurePods(settings) => log_end(self.pods.settings(*settings).await),
-            Effect::SyncPods(objects) => log_end(self.pods.desired(objects).await),
+            Effect::SyncPods(objects) => {
+                log_end(self.pods.desired(self.replicas.sync(objects).await).await);
+            }
             Effect::SyncIngress(objects) => self.network.sync_ingress(&objects),
             Effect::SetSearchPaths(paths) => self.network.set_search_paths(paths),
             Effect::ProgramNetwork { generation, objects, rules } => {
@@ -72,6 +76,14 @@ impl Executor {
             Effect::CheckNetwork => self.network.check(),
         }
         None
+    }
+
+    /// Passes on the state of the replicas; returns an event if the node's logs have changed.
+    pub(super) async fn follow_replicas(&mut self) -> Option<Event> {
+        if let Some(objects) = self.replicas.changed_objects() {
+            log_end(self.pods.desired(objects).await);
+        }
+        self.replicas.changed_logs().map(Event::ReplicationLogs)
     }
 
     /// Whether the session has consumed all reports.

@@ -64,6 +64,7 @@ impl MainLoop {
         stop: CancellationToken,
     ) {
         self.read_static_pods().await;
+        self.follow_replicas().await;
         self.load_cache().await;
         self.list_images().await;
         self.read_pressure().await;
@@ -93,6 +94,7 @@ impl MainLoop {
                     self.dispatch(event).await;
                 }
                 Ok(()) = self.shutting_down.changed() => self.dispatch(Event::ShuttingDown).await,
+                () = self.executor.replicas.manager.changed() => self.follow_replicas().await,
                 Ok(()) = self.pressure.changed() => self.read_pressure().await,
                 () = self.volumes_changed.notified() => if self.executor.volumes.read() {
                     self.dispatch(Event::Volumes(self.executor.volumes.report())).await;
@@ -115,6 +117,7 @@ impl MainLoop {
         }
         self.executor.saver.save(self.manager.desired()).await;
         self.executor.saver.written().await;
+        self.executor.replicas.manager.stop().await;
         self.executor.network.stop().await;
         session.abort();
     }
@@ -144,9 +147,16 @@ impl MainLoop {
                 if self.executor.volumes.read_held() {
                     self.dispatch(Event::Volumes(self.executor.volumes.report())).await;
                 }
+                self.executor.replicas.observe(&pod);
                 self.dispatch(Event::PodStatus(pod)).await;
             }
             Observation::Event(event) => self.dispatch(Event::PodEvent(event)).await,
+        }
+    }
+
+    async fn follow_replicas(&mut self) {
+        if let Some(event) = self.executor.follow_replicas().await {
+            self.dispatch(event).await;
         }
     }
 

@@ -7,13 +7,15 @@ use agent_core::{
     pod::{
         credentials::{Credential, CredentialNeed},
         registry::Login,
+        replica::PROXY_PORT,
         resources::Limits,
         sandbox::{NetworkMode, Users},
-        state::State,
+        state::{State, labels},
     },
     runtime::{Error, MachinePod, Make},
 };
 use futures_util::StreamExt;
+use replication::Manager;
 
 use super::{
     cgroup,
@@ -50,6 +52,7 @@ pub struct PodRuntime<E> {
     probes: Arc<Probes>,
     /// The servers that issue credentials; `None` in tests of a node without a cluster.
     servers: Option<Servers>,
+    replication: Option<Arc<Manager>>,
 }
 
 impl<E: ContainerEngine> PodRuntime<E> {
@@ -63,6 +66,7 @@ impl<E: ContainerEngine> PodRuntime<E> {
             tails: LogTails::default(),
             probes: Arc::default(),
             servers: None,
+            replication: None,
         }
     }
 
@@ -70,6 +74,12 @@ impl<E: ContainerEngine> PodRuntime<E> {
     #[must_use]
     pub fn with_servers(self, servers: Servers) -> Self {
         Self { servers: Some(servers), ..self }
+    }
+
+    /// Sets the manager that must know when the containers of replicas start.
+    #[must_use]
+    pub(crate) fn with_replication(self, manager: Arc<Manager>) -> Self {
+        Self { replication: Some(manager), ..self }
     }
 
     /// The container engine, for operations that involve nothing else.
@@ -181,6 +191,7 @@ impl<E: ContainerEngine> PodRuntime<E> {
 
     /// Creates a container that joins the sandbox.
     pub async fn create_container(&self, want: &Assignment, make: &Make) -> Result<(), Error> {
+        self.reset_replica(want, make).await?;
         let mounts = self.volumes.prepare_mounts(want, make).await?;
         failpoint::reached("after-container-files");
         let spec = want.container(&make.name);
@@ -189,6 +200,49 @@ impl<E: ContainerEngine> PodRuntime<E> {
         let cgroup_parent = self.pod_cgroup(want).await?;
         let config = ContainerConfig { mounts, seccomp_profile, cgroup_parent };
         self.engine.create_container(want, spec, make, config).await
+    }
+
+    /// Returns a replica to its empty state before the first of its containers is created.
+    async fn reset_replica(&self, want: &Assignment, make: &Make) -> Result<(), Error> {
+        let manager = self.replication.as_ref().filter(|all| all.port_of(&want.uid).is_some());
+        let may_be_first = want
+            .init
+            .first()
+            .map_or(want.app.iter().any(|c| c.name == make.name), |c| c.name == make.name);
+        let Some(manager) = manager.filter(|_| may_be_first) else { return Ok(()) };
+        let found = self.list(Some(&want.uid)).await?.remove(&want.uid).unwrap_or_default();
+        if found.unknown {
+            return Err(Error::Refused("the other containers cannot be inspected".to_owned()));
+        }
+        let runs = |name: &str| {
+            found
+                .containers
+                .get(name)
+                .is_some_and(|all| all.iter().any(|one| one.state.is_running()))
+        };
+        if want.init.iter().chain(&want.app).any(|spec| runs(&spec.name)) {
+            return Ok(());
+        }
+        match manager
+            .before_run(&want.uid, make.attempt == 0)
+            .map_err(|e| Error::Refused(e.to_string()))?
+        {
+            true => self.volumes.clear_empty_dirs(want).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Starts a container. Returns a warning when the node rejected a setting.
+    pub async fn start_container(
+        &self,
+        want: &Assignment,
+        id: &str,
+    ) -> Result<Option<String>, Error> {
+        if let Some(manager) = &self.replication {
+            let refused = |e| Error::Refused(format!("cannot intercept the replicated port: {e}"));
+            manager.before_start(&want.uid).await.map_err(refused)?;
+        }
+        self.engine.start(id).await
     }
 
     /// Changes the limits of a running container, and those of its pod.
@@ -261,7 +315,10 @@ impl<E: ContainerEngine> PodRuntime<E> {
 
     /// Connects to a port on the loopback address of a sandbox's network.
     pub async fn connect(&self, sandbox: &str, port: u16) -> Result<Wire, Error> {
-        pod_network::dial(&self.engine.inspect(sandbox).await?, port).await
+        let sandbox = self.engine.inspect(sandbox).await?;
+        let replicated =
+            self.replication.as_ref().and_then(|all| all.port_of(sandbox.labels.get(labels::UID)?));
+        pod_network::dial(&sandbox, if replicated == Some(port) { PROXY_PORT } else { port }).await
     }
 
     /// Inspects a sandbox or container; `None` when it no longer exists.

@@ -51,6 +51,12 @@ impl PodVolumes {
         self.blocking(move |disk| disk.pod_file(&uid, "sandbox", "").map(drop)).await
     }
 
+    /// Removes the content of a pod's emptyDir volumes.
+    pub(super) async fn clear_empty_dirs(&self, want: &Assignment) -> Result<(), Error> {
+        let want = want.clone();
+        self.blocking(move |disk| disk.clear_empty_dirs(&want)).await
+    }
+
     /// Removes all files of a pod.
     pub(super) async fn remove_directory(&self, uid: &str) -> Result<(), Error> {
         let uid = uid.to_owned();

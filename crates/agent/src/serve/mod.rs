@@ -84,6 +84,7 @@ pub(super) async fn run(
             tokio::task::yield_now().await;
             continue;
         };
+        stream.set_nodelay(true).unwrap_or_default();
         let acceptor = TlsAcceptor::from(tls.borrow().clone());
         let (router, stop) = (router.clone(), stop.clone());
         tokio::spawn(async move {
@@ -107,7 +108,7 @@ pub(super) async fn run(
 }
 
 /// The routes for any caller; `readers` checks permissions. `pages` serves metrics, `volumes`
-/// serves PVC data.
+/// serves PVC data and the logs of replicated Services.
 pub(super) fn router<E: ContainerEngine>(
     pods: PodsHandle<E>,
     vitals: &Vitals,

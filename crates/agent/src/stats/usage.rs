@@ -101,6 +101,8 @@ pub struct Usage {
 pub struct Look {
     /// The agent's health.
     pub health: Health,
+    /// The groups of replicated Services.
+    pub replication: Vec<replication::GroupStatus>,
     /// Whether the engine answered the last request.
     pub docker_up: bool,
     /// Requests that were rejected or not answered.
@@ -139,6 +141,7 @@ pub struct Vitals {
     pub(crate) requests: Option<Arc<Counts>>,
     pub(crate) supplies: watch::Receiver<BTreeMap<Signal, Supply>>,
     pub(crate) claims: ClaimDirectories,
+    pub(crate) replication: Arc<replication::Manager>,
 }
 
 impl Vitals {
@@ -148,6 +151,7 @@ impl Vitals {
         let health = self.health.borrow().clone();
         let usage = self.usage(&health.running).await;
         Look {
+            replication: self.replication.statuses(),
             docker_up: self.calls.is_up(),
             docker_errors: self.calls.errors(),
             connections: TableSize::read(),

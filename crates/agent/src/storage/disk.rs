@@ -132,6 +132,18 @@ impl Disk {
         }
     }
 
+    /// Removes the content of the emptyDir volumes of a pod in which no container runs.
+    pub(crate) fn clear_empty_dirs(&self, want: &Assignment) -> io::Result<()> {
+        for volume in &want.volumes {
+            let Ok(source @ Source::Empty { .. }) = &volume.source else { continue };
+            let pod = self.base(source).join("pods").join(component(&want.uid)?);
+            for entry in fs::read_dir(pod.join("volumes").join(component(&volume.name)?))? {
+                super::descriptor::remove_tree(&entry?.path())?;
+            }
+        }
+        Ok(())
+    }
+
     fn write_one(&self, uid: &str, volume: &VolumeSpec, source: &Source) -> io::Result<()> {
         let pod = self.base(source).join("pods").join(uid);
         directory(&pod, 0o700)?;

@@ -16,7 +16,7 @@ use super::static_pod;
 const SOURCE: &str = "mainstay-agent";
 
 /// The conditions of a pod that its agent sets and removes.
-const AGENT_CONDITIONS: [&str; 7] = [
+const AGENT_CONDITIONS: [&str; 8] = [
     "PodScheduled",
     "PodReadyToStartContainers",
     "Initialized",
@@ -24,6 +24,7 @@ const AGENT_CONDITIONS: [&str; 7] = [
     "Ready",
     "PodResizePending",
     "PodResizeInProgress",
+    kinds::replication::POD_CONDITION,
 ];
 
 /// How long a server may be unresponsive before pod traffic is no longer sent to it. Kubernetes

@@ -238,7 +238,9 @@ fn mark_unreachable(
     if !conditions.iter().any(|c| c.type_ == "Ready") {
         conditions.push(NodeCondition { type_: "Ready".to_owned(), ..NodeCondition::default() });
     }
-    for condition in conditions {
+    // The logs are still on the node's disk, and no other node may start without them.
+    for condition in conditions.iter_mut().filter(|c| c.type_ != kinds::replication::NODE_CONDITION)
+    {
         let since = (condition.status != "Unknown").then(|| inputs.now.to_time());
         condition.status = "Unknown".to_owned();
         condition.reason = Some(STATUS_UNKNOWN.to_owned());

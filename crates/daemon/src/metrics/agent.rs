@@ -67,6 +67,31 @@ fn of_volume(space: &DirectorySpace) -> [Sample; 6] {
     ]
 }
 
+/// The samples of replicated Services.
+fn replication(look: &Look) -> Vec<Sample> {
+    let mut samples = Vec::new();
+    let mut add =
+        |name, labels: &[&str], value: u64| samples.push(Sample::new(name, labels, value as f64));
+    for group in look.replication.iter().filter(|group| group.active) {
+        let labels = [group.namespace.as_str(), &group.service];
+        add("mainstay_replication_up", &labels, group.problem.is_empty().into());
+        add(
+            "mainstay_replication_leader",
+            &labels,
+            (group.leader.as_ref() == Some(&group.node)).into(),
+        );
+        add("mainstay_replication_sequence", &labels, group.sequence);
+        add("mainstay_replication_log_bytes", &labels, group.log_bytes as u64);
+        add("mainstay_replication_stuck_sequence", &labels, group.stuck.unwrap_or(0));
+        for replica in &group.replicas {
+            let labels = [labels[0], labels[1], &replica.pod];
+            add("mainstay_replication_lag_requests", &labels, replica.lag as u64);
+            add("mainstay_replication_divergences_total", &labels, replica.divergences);
+        }
+    }
+    samples
+}
+
 /// The agent's own samples.
 pub(crate) fn own(look: &Look) -> Vec<Sample> {
     let number = |n: u64| n as f64;
@@ -81,6 +106,7 @@ pub(crate) fn own(look: &Look) -> Vec<Sample> {
         Sample::new("mainstay_agent_rule_loads_total", &["done"], number(look.loads_done)),
         Sample::new("mainstay_agent_rule_loads_total", &["failed"], number(look.loads_failed)),
     ];
+    samples.extend(replication(look));
     if let Some(size) = look.connections {
         samples.push(Sample::new("mainstay_agent_conntrack_entries", &[], number(size.entries)));
         samples.push(Sample::new("mainstay_agent_conntrack_limit", &[], number(size.limit)));

@@ -21,8 +21,10 @@ pub(crate) fn retained(
         return BTreeSet::new();
     }
     let mut retained = deletion::retained(view, removed);
-    let (deletable, others): (Vec<&Object>, Vec<&Object>) =
-        removed.iter().filter_map(|key| view.object(key)).partition(|object| is_deletable(object));
+    let (deletable, others): (Vec<&Object>, Vec<&Object>) = removed
+        .iter()
+        .filter_map(|key| view.object(key))
+        .partition(|object| is_deletable(view, object));
     retained.extend(others.iter().map(|object| object.key().clone()));
     let mut needed = needed_by_remaining(view, source, removed, planned);
     let relations = Relations::new(view, &[], removed.iter());
@@ -44,9 +46,9 @@ pub(crate) fn retained(
     }
 }
 
-fn is_deletable(object: &Object) -> bool {
+fn is_deletable(view: &View, object: &Object) -> bool {
     let key = object.key();
-    runs_pods(key) && !data_use::has_data(object) || is_companion(key) || is_credential(key)
+    runs_pods(key) && !data_use::has_state(view, object) || is_companion(key) || is_credential(key)
 }
 
 /// What the objects that stay in Git need, and the objects that the source does not manage.

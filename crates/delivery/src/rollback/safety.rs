@@ -28,6 +28,7 @@ use crate::{
     data_use::{DataUse, DataVolumes},
     fault::Fault,
     health,
+    replicated::{is_replicated, is_replicated_service},
     repository::changed_objects,
     stopped, template,
 };
@@ -117,6 +118,13 @@ impl Review<'_> {
             (_, Some(next)) if is_hook(&next) => Ok(()),
             (_, Some(next)) if runs_to_completion(&next) => Err(format!("{key} would run again")),
             (Some(now), Some(next)) if compared(&now) == compared(&next) => Ok(()),
+            (Some(now), Some(next))
+                if is_replicated_service(&now) != is_replicated_service(&next) =>
+            {
+                Err(format!(
+                    "{key} would start or stop being replicated, which affects the state of its pods"
+                ))
+            }
             (now, Some(next)) if is_companion(key) => self.check_companion(now.as_ref(), &next),
             (None, Some(_)) => Err(format!("{key} was deleted, and would be created again")),
             (Some(now), Some(next)) if runs_pods(key) => self.check_workload(&now, &next),
@@ -137,7 +145,7 @@ impl Review<'_> {
         if self.is_unfinished(key) {
             return self.check_data(now, next);
         }
-        if has_data(now, next) {
+        if has_data(view, now, next) {
             return Err(format!("{key} has data, and its new version is already in use"));
         }
         let (now, next) = (without_images(now), without_images(next));
@@ -154,9 +162,11 @@ impl Review<'_> {
     fn check_data(&self, now: &Object, next: &Object) -> Result<(), String> {
         let RevertPlan { view, source, fault, .. } = *self.plan;
         let key = now.key();
-        let Some(live) = view.object(key).filter(|_| has_data(now, next)) else { return Ok(()) };
+        let Some(live) = view.object(key).filter(|_| has_data(view, now, next)) else {
+            return Ok(());
+        };
         // Only the pods of a version with data are watched throughout the rollout.
-        if !data_use::has_data(now) {
+        if !data_use::has_state(view, now) {
             return Err(format!("{key} would return to data that it has not used since"));
         }
         let used = DataUse::of(view, source, &fault.commits, live);
@@ -198,7 +208,7 @@ impl Review<'_> {
             (Some(now), Some(next)) => {
                 // With the same template, its pods have had the new configuration all along.
                 let has_own_rollout =
-                    template::starts_rollout(&now, &next) || !has_data(&now, &next);
+                    template::starts_rollout(&now, &next) || !has_data(self.plan.view, &now, &next);
                 self.is_unfinished(key) && has_own_rollout && self.check_data(&now, &next).is_ok()
             }
         }
@@ -232,10 +242,10 @@ pub(super) fn runs_to_completion(object: &Object) -> bool {
     object.key().is::<Job>() || policy.is_some_and(|policy| policy != "Always")
 }
 
-fn has_data(now: &Object, next: &Object) -> bool {
+fn has_data(view: &View, now: &Object, next: &Object) -> bool {
     let (before, after) = (DataVolumes::of(next), DataVolumes::of(now));
     let is_exempt = now.annotation(ALLOW_DOWNGRADE) == Some("true") && before == after;
-    !(is_exempt || before.is_empty() && after.is_empty())
+    !(is_exempt || before.is_empty() && after.is_empty() && !is_replicated(view, now))
 }
 
 /// An object without the metadata that is not compared.

@@ -94,6 +94,7 @@ impl Kind for Service {
     }
 
     fn validate(&self, check: &mut Check) {
+        crate::replication::validate(self, check);
         let Some(spec) = &self.spec else { return };
         let of_type = kind_of(spec);
         if spec.ports.as_ref().is_none_or(Vec::is_empty)

@@ -17,6 +17,7 @@ mod freeze;
 mod git_source;
 pub mod helm;
 pub(crate) mod order;
+pub mod replication;
 mod rollout;
 pub(crate) mod unit;
 

@@ -22,7 +22,7 @@ fn wrong(path: &Path, why: impl std::fmt::Display) -> Error {
 
 /// Writes a file that only its owner can read, encrypted if there are recipients. The file gets its
 /// final name once it is complete and synced to disk.
-pub(super) fn write(mut from: impl Read, to: &Path, recipients: &[String]) -> Result<(), Error> {
+pub(crate) fn write(mut from: impl Read, to: &Path, recipients: &[String]) -> Result<(), Error> {
     let part = to.with_added_extension("part");
     // A file that exists would keep its mode.
     if part.exists() {
@@ -45,7 +45,7 @@ pub(super) fn write(mut from: impl Read, to: &Path, recipients: &[String]) -> Re
 }
 
 /// Opens an archive, decrypting it if necessary with the private key in the file `key`.
-pub(super) fn open(path: &Path, key: Option<&Path>) -> Result<Box<dyn Read + Send>, Error> {
+pub(crate) fn open(path: &Path, key: Option<&Path>) -> Result<Box<dyn Read + Send>, Error> {
     let mut file = BufReader::new(fs::File::open(path).map_err(|e| wrong(path, e))?);
     if !sops::is_encrypted(file.fill_buf().map_err(|e| wrong(path, e))?) {
         return Ok(Box::new(file));
@@ -59,7 +59,7 @@ pub(super) fn open(path: &Path, key: Option<&Path>) -> Result<Box<dyn Read + Sen
 
 /// The chunks of an archive. A read error is the last item, so that the receiver does not treat the
 /// archive as complete.
-pub(super) fn pieces(mut from: Box<dyn Read + Send>) -> impl Stream<Item = io::Result<Bytes>> {
+pub(crate) fn pieces(mut from: Box<dyn Read + Send>) -> impl Stream<Item = io::Result<Bytes>> {
     let (sender, mut receiver) = mpsc::channel(1);
     spawn_blocking(move || {
         loop {

@@ -1,6 +1,6 @@
 //! `mainstay volume list | backup | restore | undelete`
 
-mod archive;
+pub(super) mod archive;
 
 use std::{
     io,
