@@ -10,7 +10,7 @@
 //! | `POST /random` | a bug: the response is random |
 //!
 //! With `FILE` in its environment it saves its state there, together with the `Mainstay-Sequence`
-//! of the last change, which `GET /sequence` returns.
+//! of the last change, which `GET /sequence` returns. With `BROKEN` it rejects every `POST`.
 
 use std::{
     collections::BTreeMap,
@@ -69,6 +69,7 @@ impl Store {
     fn respond(&mut self, Request { method, path, body, .. }: &Request) -> Option<String> {
         Some(match (method.as_str(), path.as_str(), path.strip_prefix("/keys/")) {
             ("GET", _, Some(key)) => self.values.get(key)?.clone(),
+            ("POST", ..) if std::env::var_os("BROKEN").is_some() => return None,
             ("PUT", _, Some(key)) => self.change(key, Some(body.replace(['\r', '\n'], " "))),
             ("DELETE", _, Some(key)) => self.change(key, None),
             ("POST", _, Some(key)) => {

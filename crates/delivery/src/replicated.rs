@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
-    core::v1::{PersistentVolumeClaimVolumeSource, Pod, PodSpec, Service, Volume},
+    core::v1::{Node, PersistentVolumeClaimVolumeSource, Pod, PodSpec, Service, Volume},
 };
 use kinds::replication::{APPROVAL_ADVICE, PREFIX, REPLICATED, Replication, selects};
 use model::{GroupKind, Key, Labels, Object, Problem};
@@ -126,7 +126,7 @@ fn pod_spec(workload: &Object) -> Option<PodSpec> {
 /// Why replication cannot begin for the pods that run already.
 fn unapproved(view: &View, object: &Object) -> Option<String> {
     let (key, service) = (object.key(), object.view::<Service>()?);
-    Replication::of(service).filter(|all| all.snapshot_path.is_none() && !all.discards_state)?;
+    let settings = Replication::of(service).filter(|all| !all.discards_state)?;
     let is_new = !view.object(key).is_some_and(is_replicated_service);
     let (pod, _) = view.list::<Pod>(Some(&key.namespace)).filter(|_| is_new).find(|(_, pod)| {
         let status = pod.status.clone().unwrap_or_default();
@@ -140,9 +140,24 @@ fn unapproved(view: &View, object: &Object) -> Option<String> {
             && status.phase.as_deref() == Some("Running")
             && !is_replica
     })?;
-    Some(format!(
+    if has_log(view, key) {
+        return Some(format!(
+            "{key} has a log, and pods that have run without it: {APPROVAL_ADVICE}, or give up \
+             the log with `mainstay replication delete`"
+        ));
+    }
+    settings.snapshot_path.is_none().then(|| format!(
         "{key} has running pods, such as {}, whose state the replicas would not have: set {PREFIX}snapshot-path to \
          copy it from one of them, or {APPROVAL_ADVICE}",
         pod.key().name
     ))
+}
+
+/// Whether a Node lists a log of the Service.
+fn has_log(view: &View, service: &Key) -> bool {
+    let entry = format!("{}/{}=", service.namespace, service.name);
+    let conditions =
+        view.list::<Node>(None).filter_map(|(_, node)| node.status.as_ref()?.conditions.as_ref());
+    let own = conditions.flatten().filter(|one| one.type_ == kinds::replication::NODE_CONDITION);
+    own.flat_map(|one| &one.message).any(|logs| logs.split(' ').any(|log| log.starts_with(&entry)))
 }

@@ -83,9 +83,15 @@ impl Request {
 }
 
 impl Response {
-    /// What replicas compare: the status and the body.
+    /// What replicas compare: the status and the body. The lowest bit says whether it succeeded.
     pub fn digest(&self) -> u64 {
-        digest(&[&self.status.to_be_bytes(), &self.body]) as u64
+        (digest(&[&self.status.to_be_bytes(), &self.body]) as u64) << 1
+            | u64::from(self.is_success())
+    }
+
+    /// Whether the status is not an error.
+    pub fn is_success(&self) -> bool {
+        self.status < 400
     }
 
     pub(crate) fn bytes(&self) -> usize {

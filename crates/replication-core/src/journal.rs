@@ -51,6 +51,8 @@ pub struct Entry {
     pub at: i64,
     /// The request.
     pub request: Arc<Request>,
+    /// Whether its first response was a success, so that a replay must not fail.
+    pub has_succeeded: bool,
 }
 
 /// The state of the application after a request.
@@ -130,6 +132,11 @@ impl Journal {
             Command::Write(request) => self.write(request),
             Command::Answered(replica, digests) => {
                 for (sequence, digest) in digests {
+                    if sequence > self.tally.answered()
+                        && let Ok(at) = self.entries.binary_search_by_key(&sequence, |e| e.sequence)
+                    {
+                        self.entries[at].has_succeeded = digest & 1 == 1;
+                    }
                     self.tally.add(replica, sequence, digest, self.skipped.contains(&sequence));
                 }
                 Outcome::Done
@@ -166,7 +173,7 @@ impl Journal {
         let sequence = self.next;
         self.next += 1;
         self.bytes += request.bytes();
-        self.entries.push_back(Entry { sequence, at: self.at, request });
+        self.entries.push_back(Entry { sequence, at: self.at, request, has_succeeded: false });
         if let Some((key, fingerprint)) = key {
             self.keys.insert(key, (sequence, fingerprint));
             self.keys_by_age.push_back(key);

@@ -52,6 +52,7 @@ fn state_is_adopted_and_survives_scaling_to_zero_and_a_restore() {
     until("the port is released", || {
         (cluster.send("GET /state", "", "").status == 200).then_some(())
     });
+    assert!(cluster.rejection(&store::deployment("kv", 2), SNAPSHOTS).contains("has a log"));
     cluster.mainstay("replication delete kv -n shop").unwrap();
     cluster.deploy(2, Some("discard-state=true"));
     cluster.until_equal(0);
@@ -170,4 +171,20 @@ fn ingress_and_gateway_are_ordered_and_network_policies_see_the_caller() {
     };
     assert_eq!(get("shop/friend", 8080).unwrap().trim(), "2");
     assert!(get("shop/other", 8080).is_err() && get("shop/other", 15_101).is_err());
+}
+
+#[test]
+fn state_is_kept_from_a_version_that_rejects_the_replay() {
+    let Some(cluster) = Cluster::up(&[1]) else { return };
+    cluster.deploy(1, SNAPSHOTS);
+    assert_eq!(cluster.increment(), "1");
+    let mut broken = store::deployment("kv", 1);
+    broken["spec"]["template"]["spec"]["containers"][0]["env"] =
+        json!([{"name": "BROKEN", "value": "1"}]);
+    cluster.push(&broken, SNAPSHOTS);
+    let why = || cluster.mainstay("why service/kv -n shop").ok();
+    until("the new pod is blocked", || {
+        why().filter(|text| text.contains("responds 404 to request 1"))
+    });
+    assert_eq!(cluster.increment(), "2");
 }

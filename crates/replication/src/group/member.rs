@@ -49,6 +49,12 @@ const DIGESTS_MAX: usize = 4096;
 /// How long the digests of responses wait for a batch with writes.
 const DIGEST_DELAY: Duration = Duration::from_millis(20);
 
+/// The number of requests that a replica answers in about the time of one commit.
+const SHORT_BACKLOG: u64 = 4;
+
+/// How long a batch waits for a longer backlog.
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(20);
+
 /// The length of the queues; the proxy admits fewer requests.
 const QUEUE_LENGTH: usize = 2048;
 
@@ -74,6 +80,8 @@ pub(crate) struct Member {
     barriers: mpsc::Sender<Barrier>,
     /// The last request that a leader is known to have applied.
     confirmed: AtomicU64,
+    /// The last request that a replica of this node has answered.
+    delivered: AtomicU64,
     digests: Mutex<BTreeMap<ReplicaId, Vec<(Sequence, u64)>>>,
     has_digests: Notify,
     has_urgent_digests: Notify,
@@ -104,6 +112,7 @@ impl Member {
             stopped,
             proposals,
             barriers,
+            delivered: AtomicU64::new(0),
             confirmed,
             digests,
             has_digests,
@@ -164,6 +173,7 @@ impl Member {
         is_urgent: bool,
     ) {
         let mut all = lock(&self.digests);
+        self.delivered.fetch_max(sequence, Ordering::Relaxed);
         let own = all.entry(replica).or_default();
         own.drain(..if own.len() < DIGESTS_MAX { 0 } else { DIGESTS_MAX / 2 });
         own.push((sequence, digest));
@@ -180,6 +190,7 @@ impl Member {
                 () = self.has_urgent_digests.notified() => None,
                 () = async { self.has_digests.notified().await; sleep(DIGEST_DELAY).await } => None,
             };
+            self.let_replicas_catch_up().await;
             let (mut commands, mut replies, mut bytes) = (Vec::new(), Vec::new(), 0);
             while let Some(Proposal { command, since, reply }) = next {
                 if since.elapsed() > QUORUM_TIME_MAX / 2 && self.leader().is_none() {
@@ -204,6 +215,19 @@ impl Member {
                     .map(|all| all.get(index).copied().ok_or(ClientError::Uncertain));
                 reply.send(own.map_err(ClientError::clone).flatten()).unwrap_or_default();
             }
+        }
+    }
+
+    pub(super) fn delivered(&self) -> Sequence {
+        self.delivered.load(Ordering::Relaxed)
+    }
+
+    /// A request would wait behind the replicas' backlog anyway. Waiting before the log instead
+    /// makes batches larger, and a batch costs far more than a request.
+    async fn let_replicas_catch_up(&self) {
+        let (start, last) = (Instant::now(), self.journal.borrow().last());
+        while self.delivered() + SHORT_BACKLOG < last && start.elapsed() < BATCH_DELAY_MAX {
+            sleep(Duration::from_millis(1)).await;
         }
     }
 

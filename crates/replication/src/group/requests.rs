@@ -28,7 +28,7 @@ use crate::{
 /// How long a client waits for the response to an ordered request.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(35);
 
-/// How long the node's own replicas have before other nodes are asked for a response.
+/// How long the node's own replicas may make no progress before other nodes are asked.
 const HEAD_START: Duration = Duration::from_millis(250);
 
 /// How long a read or another node waits for a replica of this node to reach a request.
@@ -69,7 +69,13 @@ impl Group {
             };
         }
         let from_others = async {
-            if lock(&self.replicas).iter().any(|replica| replica.serving().is_some()) {
+            // Asking for every response of a replica that is only busy would add to its load.
+            let mut seen = None;
+            while lock(&self.replicas).iter().any(|replica| replica.serving().is_some())
+                && seen
+                    .replace(member.delivered())
+                    .is_none_or(|before| (before + 1..sequence).contains(&member.delivered()))
+            {
                 sleep(HEAD_START).await;
             }
             Box::pin(self.fetch(member, sequence, None)).await

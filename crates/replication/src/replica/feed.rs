@@ -166,6 +166,11 @@ impl<'a> Feed<'a> {
         let sequence = entry.sequence;
         self.run.begun.store(sequence, Ordering::Release);
         match self.run.application.deliver(entry).await {
+            Ok(response)
+                if self.target.is_some() && entry.has_succeeded && !response.is_success() =>
+            {
+                Box::pin(self.await_approval(sequence, response.status)).await;
+            }
             Ok(response) => {
                 let digest = response.digest();
                 if !self.is_outvoted() {
@@ -194,6 +199,22 @@ impl<'a> Feed<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Stops a replica that rejects an acknowledged write: its snapshot would lose that for good.
+    async fn await_approval(&mut self, sequence: Sequence, status: u16) {
+        let why = format!(
+            "it responds {status} to request {sequence}, which had succeeded: deploy a version that \
+             accepts it, or set replication.mainstay.io/discard-state to \"true\" to lose it"
+        );
+        while !self.group.desired().settings.discards_state {
+            if self.member.stopped.is_cancelled() {
+                self.position = Position::Unknown;
+                return;
+            }
+            self.wait(Phase::Blocked, &why).await;
+        }
+        self.reach(sequence);
     }
 
     /// The steps of a replica that is not following the log yet.
