@@ -63,6 +63,13 @@ fn child_faults() -> Result<String> {
     Ok(stat.rsplit(") ").next().and_then(|s| s.split(' ').nth(8)).unwrap_or_default().to_owned())
 }
 
+/// The CPU time of this process, including the threads that have ended.
+fn process_cpu_ms() -> Result<f64> {
+    let stat = fs::read_to_string("/proc/self/stat")?;
+    let ticks = stat.rsplit(") ").next().unwrap_or_default().split(' ').skip(11).take(2);
+    Ok(ticks.filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() * 10.0)
+}
+
 fn revisions(server: &Server) -> usize {
     let view = server.store().view();
     releases::records(&view).filter_map(ReleaseIndex::of).map(|index| index.revisions.len()).sum()
@@ -107,11 +114,11 @@ async fn measure(helm: &Path) -> Result<()> {
         common::median(&plain_times)
     );
     common::settle(&server).await?;
-    let before = common::cpu_ms();
+    let before = process_cpu_ms()?;
     tokio::time::sleep(IDLE).await;
     eprintln!(
         "idle: {:.2}% of a core (below 1)",
-        (common::cpu_ms() - before) / common::ms(IDLE) * 100.0
+        (process_cpu_ms()? - before) / common::ms(IDLE) * 100.0
     );
     server.stop().await;
     Ok(())

@@ -65,8 +65,8 @@ impl Tally {
         }
     }
 
-    /// Records whether a replica is outvoted, in a tie, or with `None` in the majority. It keeps its
-    /// first divergence, unless later responses to that request settle it.
+    /// Records whether a replica is outvoted, in a tie, or with `None` in the majority. It keeps
+    /// its first divergence, unless later responses to that request settle it.
     fn judge(&mut self, replica: ReplicaId, sequence: Sequence, is_outvoted: Option<bool>) {
         let is_replaced = |old: Divergence| {
             old.sequence == sequence || !old.is_outvoted && is_outvoted == Some(true)

@@ -170,7 +170,10 @@ fn encoding_is_stable() {
     commands.extend([1, 2].map(|pod| Command::Answered(replica(pod, 1), vec![(1, pod)])));
     commands.extend([Command::Interrupted(2), Command::Skip(2), Command::Open]);
     group.run(commands.clone());
-    assert_eq!(digest(&[&crate::encode(&group.journal), &crate::encode(&commands)]) as u32, 0);
+    assert_eq!(
+        digest(&[&crate::encode(&group.journal), &crate::encode(&commands)]) as u32,
+        1_948_528_777
+    );
 }
 
 #[test]

@@ -9,7 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// The node: its pods, and its connections to other nodes.
 pub trait Host: Send + Sync + 'static {
-    /// Opens an authenticated stream to a node, which passes it to [`Manager::serve`](crate::Manager::serve).
+    /// Opens an authenticated stream to a node, which passes it to
+    /// [`Manager::serve`](crate::Manager::serve).
     fn dial<'a>(&'a self, node: &'a str) -> BoxFuture<'a, io::Result<Box<dyn ByteStream>>>;
 
     /// The network of the pod with a UID; `None` while it has no running sandbox.

@@ -148,8 +148,8 @@ impl Proxy {
         }
     }
 
-    /// Whether a request is one of the pod's probes or hooks. Those concern this pod alone, and must
-    /// not depend on a quorum.
+    /// Whether a request is one of the pod's probes or hooks. Those concern this pod alone, and
+    /// must not depend on a quorum.
     fn is_probe(&self, request: &hyper::Request<Incoming>) -> bool {
         let agent = request
             .headers()

@@ -98,7 +98,8 @@ impl Opener {
 
     /// The object with decrypted values. An object that cannot be decrypted is returned as stored.
     /// So is an object that was never in Git, because only verified files may be decrypted. One
-    /// that a rollback or an annotation has retained still has its seal, which no API write can set.
+    /// that a rollback or an annotation has retained still has its seal, which no API write can
+    /// set.
     pub fn open(&self, object: &Object) -> Object {
         let is_sealed = object.annotation(Seal::NAME).is_some();
         let view = self.store.view();
