@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// An example call of each subcommand.
-pub(crate) const EXAMPLES: [&str; 51] = [
+pub(crate) const EXAMPLES: [&str; 57] = [
     "mainstay dev --detach",
     "mainstay dev status",
     "mainstay dev url web -n shop",
@@ -52,6 +52,12 @@ pub(crate) const EXAMPLES: [&str; 51] = [
     "mainstay volume backup data -n shop --to data.tar",
     "mainstay volume restore data -n shop --from data.tar",
     "mainstay volume undelete data -n shop",
+    "mainstay replication status cart -n shop",
+    "mainstay replication skip cart 1042 -n shop",
+    "mainstay replication backup cart --to cart.backup -n shop",
+    "mainstay replication restore cart --from cart.backup -n shop",
+    "mainstay replication recover cart --node node-2 -n shop",
+    "mainstay replication delete cart -n shop",
     "mainstay rebalance --dry-run",
     "mainstay events -n shop",
     "mainstay top --kubeconfig ann.kubeconfig",
