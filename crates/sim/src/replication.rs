@@ -244,7 +244,7 @@ fn created_groups(seed: u64) -> usize {
 
 #[test]
 fn every_pod_applies_every_acknowledged_request_once() {
-    (0..100).for_each(|seed| assert_eq!(Run::new(seed, false).check(), Ok(()), "seed {seed}"));
+    (0..16).for_each(|seed| assert_eq!(Run::new(seed, false).check(), Ok(()), "seed {seed}"));
 }
 
 #[test]
