@@ -275,7 +275,7 @@ fn start_group(node: &Arc<Node>, service: Key, log: Option<GroupId>) -> Running<
 }
 
 /// The status of a replica with the problems of its group. Without a quorum it stays ready, so that
-/// clients get 503 and local reads go on.
+/// clients get 503 and local reads continue.
 fn condition(replica: &Replica) -> ReplicaStatus {
     let (own, group) = (ReplicaStatus { applied: 0, ..replica.state.status() }, &replica.group);
     let stuck = group.member().and_then(|member| member.journal.borrow().stuck().cloned());
