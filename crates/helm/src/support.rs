@@ -25,3 +25,14 @@ pub(crate) fn on_new_thread<T: Send>(work: impl AsyncFnOnce() -> T + Send) -> io
         running.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })
 }
+
+/// Runs two functions at the same time.
+pub(crate) fn in_parallel<A, B: Send>(
+    a: impl FnOnce() -> A,
+    b: impl FnOnce() -> B + Send,
+) -> (A, B) {
+    thread::scope(|scope| {
+        let other = scope.spawn(b);
+        (a(), other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}

@@ -29,6 +29,7 @@ const ATTEMPTS_MAX: usize = 3;
 pub(crate) type Outcome = Result<String, String>;
 
 /// Runs Helm for one release.
+#[derive(Clone)]
 pub(crate) struct Runner<'a> {
     pub(crate) helm: &'a Helm,
     pub(crate) directory: &'a Path,
@@ -67,7 +68,10 @@ impl Runner<'_> {
         arguments.extend(program.is_version_3.then_some("--validate"));
         on_new_thread(async || {
             let endpoint = Endpoint::bind().await?;
-            fs::write(self.directory.join(process::KUBECONFIG), endpoint.kubeconfig())?;
+            fs::write(
+                self.directory.join(process::kubeconfig(endpoint.port)),
+                endpoint.kubeconfig(),
+            )?;
             let input = values.to_string();
             tokio::select! {
                 outcome = program.run(&arguments, self.directory, endpoint.port, &input) => outcome,

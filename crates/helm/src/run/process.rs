@@ -20,9 +20,6 @@ use tokio::{
 
 use crate::failure::Failure;
 
-/// The name of the kubeconfig in the working directory.
-pub(super) const KUBECONFIG: &str = "kubeconfig";
-
 /// Time for one run. The largest public charts take two seconds.
 const RUN_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -78,6 +75,11 @@ impl Helm {
     }
 }
 
+/// The name of a run's kubeconfig in the working directory, which concurrent runs share.
+pub(super) fn kubeconfig(port: u16) -> String {
+    format!("kubeconfig-{port}")
+}
+
 fn installed() -> Option<PathBuf> {
     let bundled =
         env::current_exe().ok().and_then(|exe| Some(exe.parent()?.parent()?.join(BUNDLED)));
@@ -118,7 +120,7 @@ impl Program {
         let proxy = format!("http://127.0.0.1:{port}");
         command
             .envs([("HTTP_PROXY", &proxy), ("HTTPS_PROXY", &proxy)])
-            .env("KUBECONFIG", KUBECONFIG);
+            .env("KUBECONFIG", kubeconfig(port));
         command.args(arguments).current_dir(directory);
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;

@@ -23,7 +23,7 @@ use crate::{
     output::{self, Document, Field, confidential, generated, parse},
     record::{Ledger, Record, Revision, new_id},
     run::{CHART_DIRECTORY, Lookups, Observed, Runner, errors},
-    support::digest,
+    support::{digest, in_parallel},
     values::{self, Mask, ReleaseValues},
 };
 
@@ -125,7 +125,7 @@ impl Rendering<'_, '_> {
         };
         let mask = (*mode == Mode::Preview).then_some(Mask::Preview);
         let hides_own_secrets = mask.is_some() || is_rotation || self.record.applied().is_none();
-        let mut run = |mask| {
+        let run = |runner: &mut Runner<'_>, mask| {
             let observed = Observed::default();
             let mut lookups =
                 Lookups { cluster: *cluster, release, mask, hides_own_secrets, observed };
@@ -135,9 +135,13 @@ impl Rendering<'_, '_> {
                 .map_err(|failure| failure.of(release))
         };
         let start = Instant::now();
-        let (first, observed) = run(mask)?;
-        let is_confidential =
-            values::encrypted(release).count() + observed.foreign_values.len() > 0;
+        let (has_encrypted, mut other) = (values::encrypted(release).count() > 0, runner.clone());
+        let (first, concurrent) = in_parallel(
+            || run(&mut runner, mask),
+            || (!has_encrypted).then(|| run(&mut other, mask)),
+        );
+        let (first, observed) = first?;
+        let is_confidential = has_encrypted || !observed.foreign_values.is_empty();
         let mut secrets = if mask.is_some() { Vec::new() } else { values.plaintexts() };
         secrets.extend(observed.foreign_values.iter().cloned());
         let hidden = Vec::from_iter(secrets.iter().chain(&observed.own_values).cloned());
@@ -145,15 +149,17 @@ impl Rendering<'_, '_> {
             |error: String| self.rejection(&errors::redact(&error, &hidden), is_confidential);
         let first = first.map_err(rejection)?;
         // This run is between the others, so that a field with the time counts as random.
-        let masked = is_confidential.then(|| run(Some(Mask::Contrast))).transpose()?;
-        let second = run(mask)?.0.map_err(rejection)?;
+        let masked = is_confidential.then(|| run(&mut runner, Some(Mask::Contrast))).transpose()?;
+        let second =
+            concurrent.filter(|_| !is_confidential).unwrap_or_else(|| run(&mut runner, mask));
+        let second = second?.0.map_err(rejection)?;
         let (source, ms) = (cluster.source, start.elapsed().as_millis());
         tracing::info!(
             event = "release rendered",
             source,
             release = release.id,
             ?mode,
-            runs = runner.runs,
+            runs = runner.runs + other.runs,
             ms
         );
         let objects = |printed: &str| {
