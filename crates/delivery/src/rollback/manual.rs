@@ -130,7 +130,7 @@ pub fn to_commit(
     };
     let (running, planned) = (repository.objects(parent)?, repository.objects(&revert.files)?);
     let mut warnings = preview::of_target(view, source, target, &commits);
-    warnings.extend(preview::risks(&running, &planned));
+    warnings.extend(preview::risks(view, &running, &planned));
     let ids: Vec<CommitId> = commits.iter().map(|commit| commit.id.clone()).collect();
     let retained = retained(view, &running, &planned);
     let message = Message {
@@ -171,7 +171,7 @@ pub fn of_failed(
         let risk = now
             .as_ref()
             .zip(next.as_ref())
-            .and_then(|(a, b)| preview::data_risk(&a.object, &b.object));
+            .and_then(|(a, b)| preview::data_risk(view, &a.object, &b.object));
         let message =
             obstacle.reason + &risk.map(|risk| format!(": it {risk}")).unwrap_or_default();
         let (file, line) = now.or(next).map(|found| (found.file, found.line)).unwrap_or_default();

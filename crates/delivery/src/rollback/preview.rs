@@ -60,7 +60,7 @@ fn before_last_change(view: &View, source: &str, from: &CommitId) -> Option<Comm
 
 /// The warnings about sources that would be deleted, Secrets that would change, Jobs that would
 /// run, and workloads that would get other data or open their data with another program.
-pub(super) fn risks(running: &Manifests, planned: &Manifests) -> Vec<Problem> {
+pub(super) fn risks(view: &View, running: &Manifests, planned: &Manifests) -> Vec<Problem> {
     let warning = |key: Key| {
         if key.is::<GitSource>() && !planned.contains(&key) {
             let (now, message) = (
@@ -77,7 +77,7 @@ pub(super) fn risks(running: &Manifests, planned: &Manifests) -> Vec<Problem> {
             template::changes_data(&now, &next.object)
                 .then_some("would get back its earlier data")?
         } else {
-            data_risk(&running.object(&key)?.object, &next.object)?
+            data_risk(view, &running.object(&key)?.object, &next.object)?
         };
         let message = format!("{key} {risk}");
         Some(Problem { file: next.file, line: next.line, message, ..Problem::default() })
@@ -85,15 +85,22 @@ pub(super) fn risks(running: &Manifests, planned: &Manifests) -> Vec<Problem> {
     changed_objects(running, planned).into_iter().filter_map(warning).collect()
 }
 
-pub(super) fn data_risk(now: &Object, next: &Object) -> Option<&'static str> {
+pub(super) fn data_risk(view: &View, now: &Object, next: &Object) -> Option<&'static str> {
+    let specs = template::pod_spec(now).zip(template::pod_spec(next));
+    let is_downgrade = specs.is_some_and(|(now, next)| !template::runs_same_program(&next, &now));
+    if is_downgrade && crate::replicated::is_replicated(view, now) {
+        return Some(
+            "would run an earlier image or command on the replicated state of the current version; \
+             back it up first with `mainstay replication backup`",
+        );
+    }
     let volumes = Some(DataVolumes::of(now)).filter(|volumes| !volumes.is_empty())?;
     if volumes != DataVolumes::of(next) {
         return Some(
             "would return to its earlier volumes, without the data that it has written since",
         );
     }
-    let (now, next) = template::pod_spec(now).zip(template::pod_spec(next))?;
-    (!template::runs_same_program(&next, &now)).then_some(
+    is_downgrade.then_some(
         "would run an earlier image or command on data that the current version may have migrated; \
          back it up first with `mainstay volume backup`",
     )

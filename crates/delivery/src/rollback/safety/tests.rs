@@ -296,3 +296,20 @@ fn created_objects_are_deleted_only_if_harmless_and_not_needed() {
     let (_, retained) = review(&routed, &[ingress("a.example.org"), service("web", 80)]);
     assert_eq!(retained, ["Service default/front"]);
 }
+
+#[test]
+fn pods_of_a_replicated_service_have_data() {
+    let replicated = json!({"metadata": {"annotations": {"mainstay.io/replicated": "true"}}});
+    let [before, after] = ["kv:1", "kv:2"]
+        .map(|image| [app("kv", image, json!({})), with(service("kv", 80), replicated.clone())]);
+    assert_blocked(&before, &after, "has data, and its new version is already in use");
+
+    let mut cluster = Cluster::empty();
+    apply(&mut cluster, FIRST, &manifests(&after));
+    let risks = crate::rollback::preview::risks(
+        cluster.state.view(),
+        &manifests(&after),
+        &manifests(&before),
+    );
+    assert!(risks[0].message.contains("mainstay replication backup"), "{risks:?}");
+}
