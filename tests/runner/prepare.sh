@@ -309,6 +309,7 @@ prepare() {
   get_cargo_deny || return 1
   unpack docker-registry usr/bin/docker-registry || return 1
   ! is_prepared cluster || postgresql || return 1
+  ! is_prepared cluster || unpack prometheus-alertmanager usr/bin/prometheus-alertmanager || return 1
   ! is_prepared page || browser
   start_go_builds
   is_root || say "  not root: tests of Docker and the network will be skipped"
