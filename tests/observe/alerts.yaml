@@ -116,6 +116,7 @@ tests:
           - exp_labels: { severity: critical, source: shop, commit: 1a2b3c4, object: Job.batch/shop/seed }
             exp_annotations:
               summary: The rollout of 1a2b3c4 failed, and Job.batch/shop/seed prevents an automatic rollback
+              runbook: docs/operations/alerts.md#mainstayrollbackblocked
               description: "`mainstay rollback --failed 1a2b3c4 --source shop` reverts the commits at fault; add --dry-run to see the risks. If the revert has a conflict or is invalid, `mainstay status` shows the Git command."
   - name: MainstayNoLeader
     interval: 1m
@@ -504,3 +505,51 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="MainstayReplicationLogNearlyFull",alertstate="firing",severity="warning",namespace="shop",service="cart"}'
             value: 1
+  # The four delivery figures of dashboards/mainstay-commit.json, for the source main and a range of 1h.
+  # Only new, ok, bad and gone count: bad once for its two servers, and gone although it is no longer exported.
+  - name: delivery figures
+    interval: 10m
+    input_series:
+      - { series: mainstay_state_revision, values: 1x24 }
+      - { series: 'mainstay_commit_applied_timestamp_seconds{source="main",commit="new",purpose="change",instance="a"}', values: _x12 7190x12 }
+      - { series: 'mainstay_commit_failed{source="main",commit="new",purpose="change",instance="a"}', values: _x12 0x12 }
+      - { series: 'mainstay_commit_applied_timestamp_seconds{source="main",commit="old",purpose="change",instance="a"}', values: 60x24 }
+      - { series: 'mainstay_commit_failed{source="main",commit="old",purpose="change",instance="a"}', values: 1x24 }
+      - { series: 'mainstay_commit_lead_time_seconds{source="main",commit="old",purpose="change",instance="a"}', values: 900x24 }
+      - { series: 'mainstay_commit_restore_seconds{source="main",commit="old",purpose="change",instance="a"}', values: 900x24 }
+      - { series: 'mainstay_commit_applied_timestamp_seconds{source="main",commit="ok",purpose="change",instance="a"}', values: _x7 4000x17 }
+      - { series: 'mainstay_commit_failed{source="main",commit="ok",purpose="change",instance="a"}', values: _x7 0x17 }
+      - { series: 'mainstay_commit_lead_time_seconds{source="main",commit="ok",purpose="change",instance="a"}', values: _x7 30x17 }
+      - { series: 'mainstay_commit_applied_timestamp_seconds{source="main",commit="gone",purpose="change",instance="a"}', values: _x7 4100 stale }
+      - { series: 'mainstay_commit_failed{source="main",commit="gone",purpose="change",instance="a"}', values: _x7 1 stale }
+      - { series: 'mainstay_commit_restore_seconds{source="main",commit="gone",purpose="change",instance="a"}', values: _x7 100 stale }
+      - { series: 'mainstay_commit_applied_timestamp_seconds{source="main",commit="bad",purpose="change",instance="a"}', values: _x8 4700x16 }
+      - { series: 'mainstay_commit_failed{source="main",commit="bad",purpose="change",instance="a"}', values: _x8 0 1x15 }
+      - { series: 'mainstay_commit_lead_time_seconds{source="main",commit="bad",purpose="change",instance="a"}', values: _x8 90x16 }
+      - { series: 'mainstay_commit_restore_seconds{source="main",commit="bad",purpose="change",instance="a"}', values: _x9 300x15 }
+      - { series: 'mainstay_commit_applied_timestamp_seconds{source="main",commit="bad",purpose="change",instance="b"}', values: _x8 4700x16 }
+      - { series: 'mainstay_commit_failed{source="main",commit="bad",purpose="change",instance="b"}', values: _x8 0 1x15 }
+      - { series: 'mainstay_commit_lead_time_seconds{source="main",commit="bad",purpose="change",instance="b"}', values: _x8 90x16 }
+      - { series: 'mainstay_commit_restore_seconds{source="main",commit="bad",purpose="change",instance="b"}', values: _x9 300x15 }
+      - { series: 'mainstay_commit_applied_timestamp_seconds{source="main",commit="revert",purpose="rollback",instance="a"}', values: _x9 4990x15 }
+      - { series: 'mainstay_commit_failed{source="main",commit="revert",purpose="rollback",instance="a"}', values: _x9 0x15 }
+      - { series: 'mainstay_commit_lead_time_seconds{source="main",commit="revert",purpose="rollback",instance="a"}', values: _x9 10x15 }
+      - { series: 'mainstay_commit_applied_timestamp_seconds{source="team",commit="other",purpose="change",instance="a"}', values: _x9 5000x15 }
+      - { series: 'mainstay_commit_failed{source="team",commit="other",purpose="change",instance="a"}', values: _x9 0x15 }
+    promql_expr_test:
+      - eval_time: 2h
+        expr: &frequency '(count(max by (commit) (last_over_time(mainstay_commit_applied_timestamp_seconds{source=~"main", purpose="change"}[1h])) > time() - 3600) or 0 * max(mainstay_state_revision)) * 86400 / 3600'
+        exp_samples: [{ value: 96 }]
+      - { eval_time: 4h, expr: *frequency, exp_samples: [{ value: 0 }] }
+      - eval_time: 2h
+        expr: &lead-time 'quantile(0.5, max by (commit) (last_over_time(mainstay_commit_lead_time_seconds{source=~"main", purpose="change"}[1h])) and max by (commit) (last_over_time(mainstay_commit_applied_timestamp_seconds{source=~"main", purpose="change"}[1h])) > time() - 3600)'
+        exp_samples: [{ value: 60 }]
+      - { eval_time: 4h, expr: *lead-time }
+      - eval_time: 2h
+        expr: &failure-rate 'round(avg(max by (commit) (last_over_time(mainstay_commit_failed{source=~"main", purpose="change"}[1h])) and max by (commit) (last_over_time(mainstay_commit_applied_timestamp_seconds{source=~"main", purpose="change"}[1h])) > time() - 3600), 0.01)'
+        exp_samples: [{ value: 0.5 }]
+      - { eval_time: 4h, expr: *failure-rate }
+      - eval_time: 2h
+        expr: &restore 'quantile(0.5, max by (commit) (last_over_time(mainstay_commit_restore_seconds{source=~"main", purpose="change"}[1h])) and max by (commit) (last_over_time(mainstay_commit_applied_timestamp_seconds{source=~"main", purpose="change"}[1h])) > time() - 3600)'
+        exp_samples: [{ value: 200 }]
+      - { eval_time: 4h, expr: *restore }
