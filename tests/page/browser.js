@@ -49,6 +49,7 @@ exports.open = async (page, address) => {
 /** The views of the page, each with its address. `object` is a workload of the cluster. */
 exports.views = ({ commit, kind, namespace, name, node }) => ({
   overview: '#/',
+  graphs: '#/graphs',
   commits: '#/commits',
   commit: `#/commits/main/${commit}`,
   workloads: '#/workloads',

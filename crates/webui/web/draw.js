@@ -4,7 +4,7 @@
 const SVG = 'http://www.w3.org/2000/svg';
 
 /** Attributes that are properties of the element: the attribute would only set the first value. */
-const PROPERTIES = new Set(['value', 'checked', 'open']);
+const PROPERTIES = new Set(['value', 'checked', 'selected', 'open']);
 
 /** The children that were last drawn into an element. */
 const drawn = new WeakMap();

@@ -10,6 +10,7 @@ const KEYS = {
   k: () => step(-1),
   '?': () => document.getElementById('help').showModal(),
   g: () => (location.hash = '#/'),
+  m: () => (location.hash = '#/graphs'),
   c: () => (location.hash = '#/commits'),
   w: () => (location.hash = '#/workloads'),
   n: () => (location.hash = '#/nodes'),

@@ -19,6 +19,7 @@ export function login() {
     { class: 'login', onsubmit: submit },
     h('h1', { tabindex: '-1' }, 'Log in'),
     refused ? h('p', { class: 'error', role: 'alert' }, refused) : null,
+    status === 403 ? h('p', h('a', { href: '#/graphs' }, 'Open the graphs of one of your namespaces')) : null,
     h('label', 'Token', h('input', { name: 'token', type: 'password', required: true, autocomplete: 'off' })),
     h(
       'p',

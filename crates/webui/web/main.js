@@ -25,9 +25,19 @@ async function loadOthers() {
   Object.assign(VIEWS, others?.VIEWS);
 }
 
+/** Loads the graphs and their chart library, only for those who open them. */
+async function loadGraphs() {
+  const loaded = await import('./views/graphs.js').catch(() => null);
+  if (loaded) VIEWS.graphs = [loaded.graphs];
+}
+
+/** Whether a user who may not read the overview is at the graphs, which work for a single namespace. */
+const isGraphsOnly = () => cluster.refusal?.status === 403 && route().parts[0] === 'graphs';
+
 /** The views that the head of the page links to. */
 const LINKS = [
   ['', 'Overview'],
+  ['graphs', 'Graphs'],
   ['commits', 'Commits'],
   ['workloads', 'Workloads'],
   ['tree', 'Tree'],
@@ -60,7 +70,7 @@ async function show() {
   const [name = '', ...rest] = parts;
   const mine = { parts: rest, values, rows: history.state?.rows ?? ROWS, ended: new AbortController() };
   open = mine;
-  if (!VIEWS[name]) await loadOthers();
+  if (!VIEWS[name]) await (name === 'graphs' ? loadGraphs() : loadOthers());
   const [list, single = list] = VIEWS[name] ?? [overview];
   const view = rest.length ? single : list;
   mine.view = view;
@@ -120,7 +130,7 @@ function grow() {
 
 function redraw() {
   links();
-  if (cluster.refusal) {
+  if (cluster.refusal && !isGraphsOnly()) {
     draw(main, login());
     return;
   }
@@ -130,7 +140,7 @@ function redraw() {
   const problem = error ? h('p', { class: 'error', role: 'alert', key: 'error' }, error.message) : null;
   if (error && !data) {
     draw(main, h('h1', { tabindex: '-1' }, view.name), problem);
-  } else if (cluster.overview && (data !== undefined || !view.load)) {
+  } else if (cluster.overview ? data !== undefined || !view.load : isGraphsOnly() && data) {
     const key = location.hash.split('?')[0];
     draw(main, h('div', { class: `view ${view.look ?? ''}`, key }, problem, view.draw(open, redraw)));
   }
@@ -227,6 +237,8 @@ addEventListener('hashchange', enter);
 setInterval(() => document.hidden || (connection(), redraw()), AGES_MS);
 let isKnown = false;
 follow(async () => {
+  if (!isKnown && cluster.refusal?.status === 403) whoami();
+  if (!isKnown && isGraphsOnly()) await show();
   if (isKnown || !cluster.overview) {
     update();
     return;
