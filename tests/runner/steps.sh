@@ -2,6 +2,8 @@
 # The steps of tests/run other than `prepare` and `test`. Each returns 0 if it passed, and SKIPPED if
 # it cannot run here; `set -e` has no effect in them.
 
+. tests/runner/javascript.sh
+
 fmt() { bounded cargo fmt --all -- --check; }
 
 # Builds what later steps need, with processors that have nothing else to do. Nothing is judged
@@ -33,6 +35,7 @@ wait_for_builds() {
 clippy() { bounded cargo clippy --locked --workspace --all-targets -- -D warnings; }
 
 lint() {
+  lint_javascript || return 1
   wait_for_builds
   clippy || return 1
   if command -v gofmt >/dev/null && [ -n "$(gofmt -l tests/go)" ]; then
