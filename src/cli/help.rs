@@ -4,7 +4,10 @@ use clap::Command;
 
 /// The titles of the groups, and their subcommands.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Setup", &["dev", "init", "bootstrap", "server", "agent", "token", "kubeconfig"]),
+    (
+        "Setup",
+        &["dev", "init", "bootstrap", "server", "agent", "token", "kubeconfig", "monitoring"],
+    ),
     ("Deploy", &["vet", "diff", "plan", "wait", "promote", "seal", "adopt"]),
     ("Rollback and Approval", &["rollback", "approve", "freeze", "thaw"]),
     ("Troubleshooting", &["status", "why", "history", "tree", "logs", "events", "top", "ui"]),

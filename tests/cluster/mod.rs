@@ -13,6 +13,7 @@ mod joining;
 mod keys;
 pub(crate) mod look;
 mod members;
+mod monitoring;
 mod nodes;
 mod postgres;
 mod postgres_image;

@@ -70,6 +70,13 @@ impl Cluster {
         self.git(&["rev-parse", "HEAD"])
     }
 
+    /// Reverts the last commit and pushes; returns the ID of the revert.
+    pub(crate) fn revert(&self) -> String {
+        self.git(&["revert", "--no-edit", "HEAD"]);
+        self.git(&["push", "-q", "origin", "main"]);
+        self.git(&["rev-parse", "HEAD"])
+    }
+
     pub(crate) fn wait_healthy(&self, commit: &str) {
         let timeout = format!("{}s", DEADLINE.as_secs());
         let output = self.mainstay(&["wait", "--commit", commit, "--timeout", &timeout]);

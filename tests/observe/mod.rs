@@ -5,7 +5,7 @@
 mod alerts;
 pub(crate) mod cluster;
 mod drawing;
-mod prometheus;
+pub(crate) mod prometheus;
 
 use crate::pods::node;
 
@@ -49,6 +49,11 @@ metadata: {name: web}
 spec:
   selector: {app: web}
   ports: [{port: 80, targetPort: 8080}]
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: web}
+spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}
 "#;
 
 const CRASH: &str = r#"
@@ -87,10 +92,21 @@ fn prometheus_finds_data_behind_every_panel_and_rule() {
         let cluster = Cluster::start();
         let web = cluster.commit("web.yaml", WEB);
         cluster.wait_healthy(&web);
+        cluster.wait_healthy(
+            &cluster
+                .commit("other.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: other}}"),
+        );
+        cluster.wait_healthy(&cluster.revert());
         cluster.commit("crash.yaml", CRASH);
         cluster.until_state("Progressing");
         let endpoints = cluster.endpoints();
-        prometheus::fetch(&cluster.ingress()).await;
+        let url = format!("{}/name", cluster.ingress().trim_end_matches('/'));
+        tokio::spawn(async move {
+            for _ in 0..DEADLINE.as_secs() {
+                prometheus::fetch(&url).await;
+                sleep(Duration::from_secs(1)).await;
+            }
+        });
         let prometheus = Prometheus::start(&tools, &endpoints);
         // Some panels have data only while the crashing pod exists and the newest commit is in
         // progress.

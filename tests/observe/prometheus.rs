@@ -22,7 +22,8 @@ use super::{
 };
 
 pub(crate) const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards/rules.yaml");
-const BOARDS: [&str; 2] = [
+const BOARDS: [&str; 3] = [
+    concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards/mainstay-workloads.json"),
     concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards/mainstay-overview.json"),
     concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards/mainstay-commit.json"),
 ];
@@ -115,7 +116,7 @@ impl Prometheus {
     pub(crate) async fn draw_boards(&self, folder: &Path) {
         fs::create_dir_all(folder).unwrap();
         for path in BOARDS.map(Path::new) {
-            let board: Value = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
+            let board = board(path);
             let mut panels = Vec::new();
             for panel in board["panels"].as_array().unwrap() {
                 let mut series = Vec::new();
@@ -182,15 +183,36 @@ impl Drop for Prometheus {
     }
 }
 
-/// The queries of all panels of the dashboards.
+/// A dashboard without its rows, and with values for Grafana's variables.
+fn board(path: &Path) -> Value {
+    let variables = [
+        ("$namespace", ".*"),
+        ("$source", ".*"),
+        ("$__range_s", "3600"),
+        ("$__range", "1h"),
+        ("$__rate_interval", "1m"),
+    ];
+    let text = variables
+        .iter()
+        .fold(fs::read_to_string(path).unwrap(), |text, (name, value)| text.replace(name, value));
+    let mut board: Value = serde_json::from_str(&text).unwrap();
+    board["panels"].as_array_mut().unwrap().retain(|panel| panel["type"] != "row");
+    board
+}
+
+/// The queries of all panels and annotations of the dashboards.
 pub(crate) fn panels() -> Queries {
-    let read = |path| serde_json::from_slice::<Value>(&fs::read(path).unwrap()).unwrap();
-    let boards: Vec<Value> = BOARDS.into_iter().map(read).collect();
     let mut queries = Queries::new();
-    for panel in boards.iter().flat_map(|board| board["panels"].as_array().unwrap()) {
-        for (at, target) in panel["targets"].as_array().into_iter().flatten().enumerate() {
-            let name = format!("{} [{at}]", panel["title"].as_str().unwrap());
-            queries.insert(name, target["expr"].as_str().unwrap().to_owned());
+    for board in BOARDS.map(Path::new).map(board) {
+        let panels =
+            board["panels"].as_array().unwrap().iter().map(|one| (&one["title"], &one["targets"]));
+        for (title, targets) in panels.chain([(&board["title"], &board["annotations"]["list"])]) {
+            for (at, target) in targets.as_array().unwrap().iter().enumerate() {
+                queries.insert(
+                    format!("{}: {title} [{at}]", board["uid"]),
+                    target["expr"].as_str().unwrap().to_owned(),
+                );
+            }
         }
     }
     assert!(queries.len() > 10, "{queries:?}");
@@ -244,7 +266,9 @@ pub(crate) async fn fetch(url: &str) -> String {
     let path = path.map_or("", |(_, path)| path);
     let ask = async {
         let mut stream = TcpStream::connect(host(url)).await?;
-        stream.write_all(format!("GET /{path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
+        stream
+            .write_all(format!("GET /{path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())
+            .await?;
         let mut text = String::new();
         stream.read_to_string(&mut text).await?;
         std::io::Result::Ok(text)
@@ -254,7 +278,7 @@ pub(crate) async fn fetch(url: &str) -> String {
 }
 
 /// The text, percent-encoded for a query parameter.
-fn encoded(text: &str) -> String {
+pub(crate) fn encoded(text: &str) -> String {
     let one = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' => char::from(byte).to_string(),
         other => format!("%{other:02X}"),

@@ -90,35 +90,47 @@ impl Drop for Ui {
     }
 }
 
-/// Runs a script of this directory with the page of a live cluster. `MAINSTAY_PICTURES` names a
-/// directory for pictures, instead of the checks.
-fn drive(cluster: &Cluster) {
+/// Runs a script of this directory with the page of a live cluster.
+fn drive(cluster: &Cluster, script: &str) {
     let ui = Ui::start(cluster);
-    let pictures = std::env::var_os("MAINSTAY_PICTURES");
-    let script = if pictures.is_some() { "tests/page/pictures.js" } else { "tests/page/page.js" };
     let status = Command::new("node")
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join(script))
         .env("NODE_PATH", packages().join("node_modules"))
         .env("PAGE", &ui.address)
         .env("SERVER", format!("{}/ui/", cluster.addresses()["api"]))
+        .env("INGRESS", cluster.ingress())
         .env("WORK", cluster.path("work"))
         .status()
         .unwrap();
     assert!(status.success(), "{}", cluster.log());
 }
 
+/// `MAINSTAY_PICTURES` names a directory for pictures, instead of the checks.
 #[test]
 fn web_ui_displays_and_modifies_the_cluster_in_a_browser() {
-    let test = "web_ui_displays_and_modifies_the_cluster_in_a_browser";
+    let pictures = std::env::var_os("MAINSTAY_PICTURES");
+    on_new_cluster(if pictures.is_some() {
+        "tests/page/pictures.js"
+    } else {
+        "tests/page/page.js"
+    });
+}
+
+#[test]
+fn error_graph_rises_at_a_bad_commit_and_falls_at_its_revert() {
+    on_new_cluster("tests/page/graphs.js");
+}
+
+fn on_new_cluster(script: &'static str) {
     if let Some(missing) = missing() {
-        testutil::skip(test, testutil::Missing::Setup, missing);
+        testutil::skip(&testutil::test_name(), testutil::Missing::Setup, missing);
         return;
     }
-    node::inside(&testutil::test_name(), async {
+    node::inside(&testutil::test_name(), async move {
         node::load_image().await;
         let cluster = Cluster::start();
         let web = cluster.commit("web.yaml", WEB);
         cluster.wait_healthy(&web);
-        drive(&cluster);
+        drive(&cluster, script);
     });
 }

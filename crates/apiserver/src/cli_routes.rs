@@ -84,7 +84,7 @@ pub(super) fn routes() -> Router<Api> {
 }
 
 /// The reports about a namespace, with the sources that the user is allowed to see.
-fn reports<'a>(view: &'a View, user: &User, namespace: &'a str) -> NamespaceReports<'a> {
+pub(super) fn reports<'a>(view: &'a View, user: &User, namespace: &'a str) -> NamespaceReports<'a> {
     NamespaceReports::new(view, namespace, |source| authz::can_see_source(view, user, source))
 }
 

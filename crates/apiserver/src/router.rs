@@ -20,7 +20,7 @@ use tower::{Service, ServiceExt};
 use crate::{
     Api, BODY_BYTES_MAX, Backend, Peer, RequestInfo, User, adopt, aggregation, audit, authn, authz,
     cli_routes, discovery, failure, fairness, foreign, freeze, gate, headers, health, metrics,
-    openapi, request, resources, reviews, terminal, tokens, top, ui,
+    monitoring, openapi, request, resources, reviews, terminal, tokens, top, ui,
 };
 
 /// The routes of a server. The TLS listener puts a [`Peer`] into the extensions of each request
@@ -45,7 +45,7 @@ pub struct Routers {
 
 fn tls(api: Api) -> Front {
     let closed = cli_routes::routes().merge(freeze::routes()).merge(adopt::routes());
-    let closed = closed.merge(terminal::routes());
+    let closed = closed.merge(terminal::routes()).merge(monitoring::routes());
     let closed = closed.merge(metrics::routes());
     let open = Router::new()
         .route("/healthz", get(health::live))

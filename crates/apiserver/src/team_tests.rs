@@ -44,6 +44,10 @@ async fn team_can_use_cli_routes_only_in_its_own_namespace() {
         ("status?namespace=bank", 403),
         ("status?namespace=shop&namespace=bank", 400),
         ("overview?namespace=shop", 200),
+        ("graphs?namespace=shop", 200),
+        ("graphs?namespace=shop&seconds=1", 400),
+        ("graphs?namespace=kube-system", 403),
+        ("graphs", 403),
         ("tree?namespace=shop", 200),
         ("events?namespace=shop", 200),
         ("events?namespace=", 403),
@@ -76,7 +80,7 @@ async fn the_status_of_a_namespace_shows_nothing_of_others() {
     for hidden in ["bank", "n1", r#""term":3"#] {
         assert!(!status.to_string().contains(hidden), "{hidden}: {status}");
     }
-    for route in ["overview", "tree", "events", "objects", "commits"] {
+    for route in ["overview", "graphs", "tree", "events", "objects", "commits"] {
         let (_, report) = get(&format!("{route}?namespace=shop")).await;
         assert!(!report.to_string().contains("bank"), "{route}: {report}");
     }

@@ -30,7 +30,7 @@ pub(super) fn routes() -> Router {
     Router::new()
         // Relative, so that the UI works behind a proxy that adds a path prefix.
         .route("/ui", get(|| async { Redirect::temporary("ui/") }))
-        .route("/ui/", get(|headers: HeaderMap| async move { file("", &headers) }))
+        .route("/ui/", get(|headers: HeaderMap| async move { file("index.html", &headers) }))
         .route("/ui/{*path}", get(below))
 }
 
@@ -38,7 +38,21 @@ async fn below(Path(path): Path<String>, headers: HeaderMap) -> Response {
     file(&path, &headers)
 }
 
+/// A file below `$MAINSTAY_UI_DIR`, so that work on the UI needs no rebuild.
+#[expect(clippy::disallowed_methods, reason = "only a development server reads these files")]
+fn from_directory(path: &str) -> Option<Vec<u8>> {
+    let directory = std::path::PathBuf::from(
+        std::env::var_os("MAINSTAY_UI_DIR").filter(|dir| !dir.is_empty())?,
+    );
+    let is_inside = path.split('/').all(|step| !step.is_empty() && !step.starts_with('.'));
+    is_inside.then(|| std::fs::read(directory.join(path)).ok())?
+}
+
 fn file(path: &str, asked_with: &HeaderMap) -> Response {
+    if let Some(bytes) = from_directory(path) {
+        return (HEADERS, [(header::CONTENT_TYPE, webui::content_type(path))], bytes)
+            .into_response();
+    }
     let Some(file) = webui::file(path) else {
         return Failure::not_found(format!("file {path:?} not found in the web UI"))
             .into_response();

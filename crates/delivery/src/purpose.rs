@@ -2,7 +2,7 @@
 //! or a rollback.
 //!
 //! Anyone with push access can write these trailers. They grant nothing that could not be achieved
-//! by editing the manifests or using other trailers, and none of them allows deleting data.
+//! by editing the manifests or using other trailers.
 
 use k8s_openapi::api::{
     batch::v1::Job,
@@ -26,6 +26,9 @@ pub const VIA_TRAILER: &str = "Via";
 
 /// The value of [`VIA_TRAILER`] in a manual rollback.
 pub const VIA_ROLLBACK: &str = "mainstay rollback";
+
+/// The value of [`VIA_TRAILER`] in the commit that adds Prometheus, Alertmanager and Grafana.
+pub const VIA_MONITORING: &str = "mainstay monitoring enable";
 
 /// The annotation that `kubectl rollout restart` sets in a pod template.
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::{
+    apps::v1::StatefulSet,
+    core::v1::{Namespace, PersistentVolumeClaim},
+};
 use model::{CommitId, Key, Object};
 use render::Manifests;
 
@@ -10,6 +13,7 @@ use crate::{
     candidate::PerCommit,
     failure, freeze,
     new_commits::{NewCommit, NewCommits, RENDERED_MAX, Trailers, is_setting},
+    purpose,
     repository::{RepositoryError, RepositoryView, changed_objects},
     storage::restoration::reverted_in,
     units,
@@ -65,6 +69,8 @@ pub fn combine(
     };
     let reverts = new.all.iter().flat_map(|commit| reverted_in(&commit.git.body));
     per_commit.reverts = reverts.map(str::to_owned).take(REVERTS_MAX).collect();
+    per_commit.approved =
+        per_commit.reverts.iter().find_map(|id| added_for_monitoring(repository, id));
     trailers.retain(|(name, _)| !is_setting(name));
     trailers.extend(newest.settings.iter().cloned());
     if new.all.iter().all(|commit| commit.settings == newest.settings) {
@@ -81,9 +87,29 @@ pub fn combine(
     trailers.extend(shared.into_iter().cloned());
     let all: Vec<&NewCommit> = new.changes().collect();
     let compared = if all.len() <= RENDERED_MAX { all } else { relevant };
-    per_commit.approved = APPROVAL.narrow(repository, &new, &compared, trailers);
+    if let Some(keys) = APPROVAL.narrow(repository, &new, &compared, trailers) {
+        per_commit.approved.get_or_insert_default().extend(keys);
+    }
     per_commit.unfrozen = OVERRIDE.narrow(repository, &new, &compared, trailers);
     Ok(combined)
+}
+
+/// The objects that the revert of a commit may delete without approval, if `mainstay monitoring
+/// enable` made that commit. Its namespace is not among them once it has other volumes.
+fn added_for_monitoring(repository: &mut RepositoryView<'_>, id: &str) -> Option<BTreeSet<Key>> {
+    let commit = repository.git.commit(&CommitId::parse(id)?).ok()?;
+    (purpose::trailer(&commit.trailers, purpose::VIA_TRAILER)? == purpose::VIA_MONITORING)
+        .then_some(())?;
+    let (before, after) = repository.objects_around(&commit).ok()?;
+    let is_added = |key: &Key| after.contains(key) && !before.contains(key);
+    let has_other_volumes = |key: &Key| {
+        key.is::<Namespace>()
+            && repository
+                .view
+                .list::<PersistentVolumeClaim>(Some(&key.name))
+                .any(|(claim, _)| !is_added(claim.key()))
+    };
+    Some(after.keys().filter(|key| is_added(key) && !has_other_volumes(key)).cloned().collect())
 }
 
 /// The trailers for deleting the units of a source that `tip` no longer has, and for evaluating the

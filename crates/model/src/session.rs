@@ -191,6 +191,21 @@ pub struct NodeUsage {
     pub containers: Vec<ContainerUse>,
 }
 
+/// The requests for an Ingress or a route that a node has served since its agent started.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct IngressTraffic {
+    /// The namespace.
+    pub namespace: String,
+    /// The name; for a route, also its kind.
+    pub ingress: String,
+    /// All requests.
+    pub requests: u64,
+    /// Those with a 5xx status.
+    pub errors: u64,
+    /// The total time until the responses began.
+    pub seconds: f64,
+}
+
 /// An amount of CPU and memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -696,6 +696,20 @@ pub const METRICS: &[Metric] = &[
         &["version"],
         "Version of the binary serving the metrics, always 1",
     ),
+    of(
+        State,
+        Gauge,
+        "mainstay_commit_applied_timestamp_seconds",
+        &["source", "commit", "purpose"],
+        "When each of the last 100 commits was applied (purpose: change, operation or rollback), in seconds since the Unix epoch",
+    ),
+    of(
+        State,
+        Gauge,
+        "mainstay_commit_failed",
+        &["source", "commit", "purpose"],
+        "Whether the rollout of such a commit failed or the commit was reverted, 0 or 1",
+    ),
     of(State, Gauge, "mainstay_commit_info", &["commit"], "The applied commit, always 1"),
     of(
         State,
@@ -705,6 +719,13 @@ pub const METRICS: &[Metric] = &[
         "Time the latest accepted commit took (or has taken so far) to reach each stage: seen, admitted, \
          scheduled and running are measured from the previous stage, healthy from admitted, in seconds",
     ),
+    of(
+        State,
+        Gauge,
+        "mainstay_commit_lead_time_seconds",
+        &["source", "commit", "purpose"],
+        "Time from the author date of such a commit until it was healthy, in seconds",
+    ),
     of(State, Gauge, "mainstay_commit_objects", &["kind"], "Objects managed by Git, in objects"),
     of(
         State,
@@ -712,6 +733,13 @@ pub const METRICS: &[Metric] = &[
         "mainstay_commit_problems",
         &[],
         "Problems in the latest commit of the source, in problems",
+    ),
+    of(
+        State,
+        Gauge,
+        "mainstay_commit_restore_seconds",
+        &["source", "commit", "purpose"],
+        "Time from applying a failed commit until its source was healthy again, in seconds",
     ),
     of(
         State,

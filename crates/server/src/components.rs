@@ -100,6 +100,7 @@ impl Components {
             extensions: ExtensionClient { store: store.clone(), keys: keys.clone() },
             catalog: catalog.subscribe(),
             pages: NodePages::default(),
+            history: Default::default(),
             nudge,
             store,
             leader_silence: ReachabilityCache::default(),
@@ -170,6 +171,9 @@ impl Components {
             loops.spawn(async { announce.await.unwrap_or_default() });
         }
         settings::tasks::spawn(loops, &self.backend, self.reports, address, stop);
+        let recording =
+            stop.clone().run_until_cancelled_owned(crate::graphs::record(self.backend.clone()));
+        loops.spawn(async { recording.await.unwrap_or_default() });
         loops.spawn(signer::run(store.clone(), keys.clone(), stop.clone()));
         loops.spawn(aggregation::run(extensions.clone(), self.catalog, stop.clone()));
         loops.spawn(self.rotations.run(stop.clone()));

@@ -28,7 +28,16 @@ impl World {
             let is_approved = |commit: &CommitId| {
                 let trailers = self.repository.trailers_of(commit);
                 let has = |name: &str| trailers.iter().any(|(key, _)| key == name);
-                has(render::TRAILER) && !has(REVERT_TRAILER)
+                let message = self.repository.get(commit).map_or("", |commit| &commit.message);
+                let reverted = message.lines().filter_map(|line| {
+                    CommitId::parse(
+                        line.strip_prefix("This reverts commit ")?.trim_end_matches('.'),
+                    )
+                });
+                let disables_monitoring = reverted
+                    .flat_map(|id| self.repository.trailers_of(&id))
+                    .any(|(_, value)| value == delivery::purpose::VIA_MONITORING);
+                (has(render::TRAILER) || disables_monitoring) && !has(REVERT_TRAILER)
             };
             if new.iter().any(is_approved) {
                 let claims = before.list::<PersistentVolumeClaim>(None);

@@ -2,8 +2,8 @@
 //!
 //! In: the path of a file below `/ui/`. Out: the [`File`], plain and compressed. `apiserver` serves
 //! the files. The sources are in `web/`: HTML, CSS and JavaScript modules that a browser takes as
-//! they are, each with one job. Not here: data of a cluster, which the page reads from the API as
-//! its user, and a generated or foreign file.
+//! they are, and libraries in `web/vendor/`. The page reads the cluster's data from the API, as its
+//! user.
 
 use std::sync::LazyLock;
 
@@ -21,6 +21,9 @@ const SOURCES: &[(&str, &[u8])] = files! {
     "cluster.js"
     "colours.css"
     "draw.js"
+    "graphs/chart.js"
+    "graphs/data.js"
+    "graphs/graphs.css"
     "icon.svg"
     "index.html"
     "keys.js"
@@ -34,10 +37,14 @@ const SOURCES: &[(&str, &[u8])] = files! {
     "style.css"
     "terminal.js"
     "text.js"
+    "vendor/uplot.LICENSE"
+    "vendor/uplot.css"
+    "vendor/uplot.js"
     "views/branches.js"
     "views/commit.js"
     "views/commits.js"
     "views/events.js"
+    "views/graphs.js"
     "views/logs.js"
     "views/nodes.js"
     "views/object.js"
@@ -71,7 +78,8 @@ pub fn file(path: &str) -> Option<&'static File> {
     FILES.iter().find(|(name, _)| *name == path).map(|(_, file)| file)
 }
 
-fn content_type(path: &str) -> &'static str {
+/// The media type of a file.
+pub fn content_type(path: &str) -> &'static str {
     match path.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",

@@ -18,6 +18,7 @@ pub(crate) mod keys;
 pub(crate) mod kubeconfig;
 pub(crate) mod logs;
 pub(crate) mod members;
+pub(crate) mod monitoring;
 pub(crate) mod plan;
 pub(crate) mod preflight;
 pub(crate) mod promote;

@@ -22,7 +22,7 @@ use hyper_util::{
     server::conn::auto,
     service::TowerToHyperService,
 };
-use model::Timestamp;
+use model::{Timestamp, session::IngressTraffic};
 use pki::{Identity, identity};
 use rustls::ServerConfig;
 use serde::Deserialize;
@@ -131,12 +131,29 @@ pub(super) fn router<E: ContainerEngine>(
     };
     Router::new()
         .route("/usage", get(measure))
+        .route("/traffic", get(traffic).with_state(vitals.clone()))
         .route("/containerLogs/{namespace}/{pod}/{container}", get(logs::<E>))
         .with_state(pods.clone())
         .merge(streams::router(pods))
         .merge(volumes)
         .layer(middleware::from_fn(servers_only))
         .merge(figures)
+}
+
+/// `/traffic`
+async fn traffic(State(vitals): State<Vitals>) -> Json<Vec<IngressTraffic>> {
+    let mut all = vitals.requests.map(|counts| counts.all()).unwrap_or_default();
+    all.retain(|(series, ..)| !series.namespace.is_empty());
+    let ingresses =
+        all.chunk_by(|(a, ..), (b, ..)| (&a.namespace, &a.ingress) == (&b.namespace, &b.ingress));
+    Json(Vec::from_iter(ingresses.map(|own| IngressTraffic {
+        namespace: own[0].0.namespace.clone(),
+        ingress: own[0].0.ingress.clone(),
+        requests: own.iter().map(|(_, count, _)| count).sum(),
+        errors:
+            own.iter().filter(|(series, ..)| series.status >= 500).map(|(_, count, _)| count).sum(),
+        seconds: own.iter().map(|(.., time)| time.as_secs_f64()).sum(),
+    })))
 }
 
 /// `/stats/summary`

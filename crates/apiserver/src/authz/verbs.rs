@@ -37,6 +37,7 @@ pub(super) fn allows(view: &View, user: &User, info: &RequestInfo, query: &Query
         ("get", "status" | "overview" | "changes" | "tree" | "objects" | "events" | "why", _) => {
             in_namespace(&VIEW)
         }
+        ("get", "graphs", _) => in_namespace(&VIEW),
         ("get", "logs", _) => in_namespace(&LOGS),
         ("get", "commits", _) | ("get", _, Some("wait")) => {
             if source.is_some() {

@@ -62,6 +62,15 @@ pub trait GitOpsBackend: Send + Sync {
     /// commit authored by `who`. Returns the new head of the branch.
     fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>>;
 
+    /// Commits Prometheus, Alertmanager and Grafana. Returns the new head of the branch.
+    fn enable_monitoring(
+        &self,
+        _request: crate::MonitoringRequest,
+        _who: Peer,
+    ) -> BoxFuture<'_, Result<CommitId, Failure>> {
+        std::future::ready(Err(Failure::unavailable("this server has no repository"))).boxed()
+    }
+
     /// Approves the head of the desired branch, which is awaiting manual approval, by adding an
     /// empty commit on top. Returns that commit's id.
     fn approve(

@@ -9,7 +9,9 @@ mod secrets;
 mod store;
 mod tokens;
 
+use futures_util::future::BoxFuture;
 use model::Timestamp;
+use report::graphs::{Graphs, History};
 
 use crate::{Audit, webhooks::WebhookCaller};
 
@@ -42,6 +44,11 @@ pub trait Backend:
     /// The audit log; off unless it is configured.
     fn audit(&self) -> Audit {
         Audit::off()
+    }
+
+    /// The graphs of a namespace or of all for the last `seconds`, without commits.
+    fn graphs<'a>(&'a self, namespace: Option<&'a str>, seconds: u32) -> BoxFuture<'a, Graphs> {
+        Box::pin(std::future::ready(History::default().graphs(namespace, seconds, self.now())))
     }
 
     /// Random bits that cannot be guessed, for names and for ids of requests.

@@ -166,7 +166,7 @@ const ROLES: [BuiltIn; 16] = [
         rules: &[Rule::Paths(
             "get",
             "/healthz,/healthz/*,/livez,/livez/*,/metrics,/metrics/argocd,/metrics/flux,\
-            /metrics/slis,/readyz,/readyz/*",
+            /metrics/slis,/metrics/targets/*,/readyz,/readyz/*",
         )],
     },
     BuiltIn {

@@ -3,6 +3,7 @@
 pub(crate) mod bootstrap;
 pub(crate) mod commit;
 mod last_applied;
+mod monitoring;
 mod promotion;
 pub(crate) mod repository;
 pub(crate) mod rollback;

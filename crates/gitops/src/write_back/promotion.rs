@@ -22,11 +22,22 @@ impl SourceSync {
             let text = format!("{revision} cannot be promoted");
             return Err(Failure::invalid(&text, plan.problems));
         }
-        let author = person(&who);
+        self.push_merged(tip, format!("Promote {revision}"), "mainstay promote", &who).await
+    }
+
+    /// Fast-forwards the desired branch to a commit, or merges that with this subject.
+    pub(super) async fn push_merged(
+        &self,
+        tip: CommitId,
+        subject: String,
+        via: &str,
+        who: &Peer,
+    ) -> Result<CommitId, Failure> {
+        let author = person(who);
         let message = Message {
-            subject: format!("Promote {revision}"),
+            subject,
             body: format!("This merges commit {tip}."),
-            trailers: vec![("Via".to_owned(), "mainstay promote".to_owned())],
+            trailers: vec![("Via".to_owned(), via.to_owned())],
         };
         let mirror = self.mirror.clone();
         let push = move || {
@@ -76,7 +87,7 @@ impl SourceSync {
 }
 
 /// The caller as the author of a commit.
-fn person(who: &Peer) -> git::Person {
+pub(super) fn person(who: &Peer) -> git::Person {
     let email = format!("{}@mainstay", who.user.replace(':', "."));
     git::Person { name: who.user.clone(), email, at: clock::now() }
 }

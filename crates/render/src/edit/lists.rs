@@ -25,6 +25,15 @@ pub fn new_file(kinds: &Kinds, value: &Value) -> Vec<u8> {
     fresh(&lean::of(kinds, None, value)).into_bytes()
 }
 
+/// The file names of a kustomization.
+pub const KUSTOMIZATION_NAMES: [&str; 3] = kustomize::NAMES;
+
+/// The text of a kustomization with one more entry in `resources`.
+pub fn with_resource(file: &[u8], resource: &str) -> Result<String, String> {
+    let text = std::str::from_utf8(file).map_err(|_| "is not valid UTF-8")?;
+    super::document::changed(text, 0, |file| super::tree::push(file, "resources", resource.into()))
+}
+
 /// Writes a new object into the file `<namespace>/<kind>-<name>.yaml`, or `cluster/…` for an object
 /// without a namespace. If a kustomization covers the directory, the file is added to it.
 pub(super) fn create(

@@ -36,7 +36,7 @@ pub(super) use self::document::{text_of_field, without_field};
 pub use self::{
     delta::Delta,
     lean::as_written,
-    lists::new_file,
+    lists::{KUSTOMIZATION_NAMES, new_file, with_resource},
     proof::{Rewritten, with_file},
     repository::Repository,
     tree::Changes,

@@ -87,14 +87,7 @@ impl<'a> Tree<'a> {
 
     /// Adds an item to a list of a kustomization; creates the list if it is missing.
     pub(super) fn add_item(&mut self, path: &str, list: &str, item: Value) -> Result<(), Fault> {
-        self.edit(path, 0, |file| {
-            let items = file.as_object_mut()?.entry(list).or_insert_with(|| json!([]));
-            if items.is_null() {
-                *items = json!([]);
-            }
-            items.as_array_mut()?.push(item);
-            Some(())
-        })
+        self.edit(path, 0, |file| push(file, list, item))
     }
 
     /// Removes an object from its file; returns whether the file was removed with it.
@@ -126,4 +119,13 @@ impl Files for Tree<'_> {
             found => found,
         }
     }
+}
+
+/// Appends to a list of a document, which is created if it is missing.
+pub(super) fn push(file: &mut Value, list: &str, item: Value) -> Option<()> {
+    let items = file.as_object_mut()?.entry(list).or_insert(Value::Null);
+    if items.is_null() {
+        *items = json!([]);
+    }
+    items.as_array_mut().map(|items| items.push(item))
 }

@@ -81,6 +81,14 @@ impl GitOpsBackend for Backend {
         self.sync_after(self.main_source.promote(revision, who)).boxed()
     }
 
+    fn enable_monitoring(
+        &self,
+        request: apiserver::MonitoringRequest,
+        who: Peer,
+    ) -> BoxFuture<'_, Result<CommitId, Failure>> {
+        self.sync_after(self.main_source.enable_monitoring(request, who)).boxed()
+    }
+
     fn approve(
         &self,
         commit: CommitName,

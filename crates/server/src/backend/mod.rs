@@ -9,7 +9,10 @@ mod secrets;
 mod store;
 mod tokens;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use apiserver::webhooks::WebhookCaller;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -17,6 +20,7 @@ use git::Mirror;
 use gitops::Opener;
 use k8s_openapi::api::admissionregistration::v1::WebhookClientConfig;
 use model::Timestamp;
+use report::graphs::{Graphs, History};
 use rustls::ClientConfig;
 use serde_json::Value;
 use tokio::sync::watch;
@@ -55,6 +59,7 @@ pub(crate) struct Backend {
     pub(crate) keys: watch::Receiver<Arc<Keys>>,
     pub(crate) settings: Arc<Settings>,
     pub(crate) pages: NodePages,
+    pub(crate) history: Mutex<History>,
     pub(crate) extensions: ExtensionClient,
     pub(crate) catalog: watch::Receiver<Arc<apiserver::Catalog>>,
 }
@@ -78,6 +83,10 @@ impl apiserver::Backend for Backend {
 
     fn audit(&self) -> apiserver::Audit {
         self.audit.clone()
+    }
+
+    fn graphs<'a>(&'a self, namespace: Option<&'a str>, seconds: u32) -> BoxFuture<'a, Graphs> {
+        crate::graphs::read(self, namespace, seconds).boxed()
     }
 
     fn random(&self) -> u128 {

@@ -63,7 +63,13 @@ impl Prometheus {
     /// The result of one query, or why it failed.
     async fn ask(&self, query: &str) -> Result<Vec<Series>, String> {
         let text = autoscaler::escaped(query);
-        let request = Request::get(format!("{}/api/v1/query?query={text}", self.path))
+        let (status, body) = self.get(&format!("/api/v1/query?query={text}")).await?;
+        read(&body).map_err(|why| format!("Prometheus at {} ({status}): {why}", self.address))
+    }
+
+    /// The response to a request for a path of the API.
+    pub(crate) async fn get(&self, path: &str) -> Result<(hyper::StatusCode, Bytes), String> {
+        let request = Request::get(format!("{}{path}", self.path))
             .header(header::HOST, &self.address)
             .body(Bytes::new())
             .map_err(|e| e.to_string())?;
@@ -71,7 +77,7 @@ impl Prometheus {
         let answer = answer.map_err(|e| format!("Prometheus at {}: {e}", self.address))?;
         let status = answer.status;
         let body = answer.body().map_err(|e| format!("Prometheus at {}: {e}", self.address))?;
-        read(&body).map_err(|why| format!("Prometheus at {} ({status}): {why}", self.address))
+        Ok((status, body.into()))
     }
 }
 

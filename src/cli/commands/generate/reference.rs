@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// An example call of each subcommand.
-pub(crate) const EXAMPLES: [&str; 57] = [
+pub(crate) const EXAMPLES: [&str; 58] = [
     "mainstay dev --detach",
     "mainstay dev status",
     "mainstay dev url web -n shop",
@@ -52,6 +52,7 @@ pub(crate) const EXAMPLES: [&str; 57] = [
     "mainstay volume backup data -n shop --to data.tar",
     "mainstay volume restore data -n shop --from data.tar",
     "mainstay volume undelete data -n shop",
+    "mainstay monitoring enable",
     "mainstay replication status cart -n shop",
     "mainstay replication skip cart 1042 -n shop",
     "mainstay replication backup cart --to cart.backup -n shop",
