@@ -91,9 +91,16 @@ fn monitoring_has_data_for_every_panel_sends_alerts_and_is_removed_by_a_revert()
     w.load_program("tests/cluster/responder.rs", "grafana/grafana:12.1.1");
     let dir = w.server_dir(1);
     let enable = ["monitoring", "enable", "--dir", dir.to_str().unwrap()];
+    for (path, why) in [
+        ("web.json/x", "is not a directory"),
+        ("web.json", "already exists"),
+        ("../x", "relative directory"),
+    ] {
+        assert!(w.fails(1, &[&enable[..], &["--path", path]].concat()).0.contains(why), "{path}");
+    }
     let commit = w.ok(1, &enable).trim().to_owned();
     w.healthy(1, &commit);
-    assert!(w.fails(1, &enable).0.contains("already exists"));
+    assert!(w.fails(1, &enable).0.contains("already enabled"));
     for (job, count) in [("mainstay-servers", 3), ("mainstay-agents", 2), ("cadvisor", 2)] {
         until_data(&w, &format!("sum(up{{job='{job}'}}) == {count} == count(up{{job='{job}'}})"));
     }
@@ -101,7 +108,7 @@ fn monitoring_has_data_for_every_panel_sends_alerts_and_is_removed_by_a_revert()
     panels().values().for_each(|query| until_data(&w, query));
     until("all graphs of the UI from Prometheus", || {
         w.get(2, "http://127.0.0.1/name");
-        let all = get(&w, "/mainstay/v1/graphs?namespace=shop");
+        let all = get(&w, "/mainstay/v1/graphs?namespace=shop&seconds=7200");
         let has_web = |graph: &Value| {
             graph["series"][0]["name"] == "shop/web" && graph["series"][1].is_null()
         };

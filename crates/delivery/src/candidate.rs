@@ -35,6 +35,8 @@ pub struct PerCommit {
     pub settings: Vec<Vec<(String, String)>>,
     /// If only some commits approve deletions: the objects that they delete or scale.
     pub approved: Option<BTreeSet<Key>>,
+    /// Whether one of them reverts `mainstay monitoring enable`.
+    pub disables_monitoring: bool,
     /// If only some commits override freezes: the objects that they change.
     pub unfrozen: Option<BTreeSet<Key>>,
     /// The ids of the commits that they revert.

@@ -116,10 +116,13 @@ pub fn candidate(
         } else {
             deletion::retained(view, &keys)
         };
+        // Monitoring may be all that a new cluster has.
+        let may_be_empty =
+            per_commit.disables_monitoring && keys.iter().all(|key| approved.contains(key));
         let removal = Removal {
             keys,
             owned,
-            remaining: manifests.len(),
+            remaining: manifests.len().max(may_be_empty.into()),
             trailers: &trailers,
             spec: &source.prune,
             approved: &approved,

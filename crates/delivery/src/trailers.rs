@@ -71,6 +71,7 @@ pub fn combine(
     per_commit.reverts = reverts.map(str::to_owned).take(REVERTS_MAX).collect();
     per_commit.approved =
         per_commit.reverts.iter().find_map(|id| added_for_monitoring(repository, id));
+    per_commit.disables_monitoring = per_commit.approved.is_some();
     trailers.retain(|(name, _)| !is_setting(name));
     trailers.extend(newest.settings.iter().cloned());
     if new.all.iter().all(|commit| commit.settings == newest.settings) {

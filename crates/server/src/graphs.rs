@@ -48,35 +48,26 @@ pub(crate) async fn record(backend: Arc<Backend>) {
     }
 }
 
-/// The graphs from Prometheus if there is one with data, or else from the history.
+/// The graphs from Prometheus, or from the history while that reaches further back.
 pub(crate) async fn read(backend: &Backend, namespace: Option<&str>, seconds: u32) -> Graphs {
     let now = clock::now();
-    let (range, mut warning) = (Range::last(seconds, now), None);
-    if probes::has_prometheus(backend) {
-        let queries = Measure::ALL.map(|id| query(backend, id, namespace, range));
-        match timeout(QUERY_TIME_MAX, try_join_all(queries))
-            .await
-            .unwrap_or_else(|late| Err(late.into()))
-        {
-            Ok(graphs) if graphs.iter().all(|graph| graph.series.is_empty()) => {}
-            Ok(graphs) => {
-                return Graphs {
-                    source: "prometheus",
-                    warning,
-                    range,
-                    graphs,
-                    commits: Vec::new(),
-                };
-            }
-            Err(error) => warning = Some(format!("cannot query Prometheus: {error}")),
-        }
-    }
     let own = backend
         .history
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .graphs(namespace, seconds, now);
-    Graphs { warning: warning.or(own.warning), ..own }
+    if !probes::has_prometheus(backend) {
+        return own;
+    }
+    let range = Range::last(seconds, now);
+    let queries = try_join_all(Measure::ALL.map(|id| query(backend, id, namespace, range)));
+    match timeout(QUERY_TIME_MAX, queries).await.unwrap_or_else(|late| Err(late.into())) {
+        Ok(graphs) => {
+            Graphs { source: "prometheus", warning: None, range, graphs, commits: Vec::new() }
+                .or_older(own)
+        }
+        Err(error) => Graphs { warning: Some(format!("cannot query Prometheus: {error}")), ..own },
+    }
 }
 
 async fn query(

@@ -38,7 +38,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     output::print(common.output, &report, |report| format!("{}\n", report.commit))?;
     output::say(&format!("pushed; follow it with: mainstay wait --commit {}", report.commit));
     output::say(
-        "Grafana is at http://localhost:3000 with: kubectl port-forward -n monitoring service/grafana 3000",
+        "once it is healthy, Grafana is at http://localhost:3000 with: kubectl port-forward -n monitoring service/grafana 3000",
     );
     Ok(())
 }

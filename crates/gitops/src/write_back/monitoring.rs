@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use apiserver::{Failure, MonitoringRequest, Peer};
 use delivery::purpose::{VIA_MONITORING, VIA_TRAILER};
 use git::{Message, Mirror};
+use k8s_openapi::api::core::v1::Service;
 use model::{CommitFailure, CommitId};
+use render::PathContent;
 
 use super::promotion::person;
 use crate::{
@@ -56,6 +58,22 @@ impl SourceSync {
         if let Err(CommitFailure::Forbidden(why)) = self.may_write() {
             return Err(Failure::forbidden(format!("{why}; the files are in examples/monitoring")));
         }
+        if self.store.view().get::<Service>("monitoring", "prometheus").is_some() {
+            return Err(Failure::conflict(format!(
+                "monitoring is already enabled: {PROMETHEUS} exists"
+            )));
+        }
+        if request
+            .path
+            .trim_end_matches('/')
+            .split('/')
+            .any(|step| step.is_empty() || step.starts_with('.'))
+        {
+            return Err(Failure::bad_request(format!(
+                "invalid --path {:?}: use a relative directory, such as infra/monitoring",
+                request.path
+            )));
+        }
         let message = Message {
             subject: "Enable monitoring".to_owned(),
             body: "Add Prometheus, Alertmanager and Grafana. Revert this commit to remove them."
@@ -89,8 +107,8 @@ impl SourceSync {
         }
         if !plan.added.iter().any(|line| line.object == PROMETHEUS) {
             return Err(Failure::conflict(format!(
-                "the commit would not add {PROMETHEUS}: it exists, the directory is ignored, or a \
-                 kustomization renames its objects; choose another directory with --path"
+                "the commit would not add {PROMETHEUS}: choose a --path that is synced, and \
+                 whose objects no kustomization renames"
             )));
         }
         self.push_merged(commit, "Merge the monitoring manifests".to_owned(), VIA_MONITORING, &who)
@@ -120,13 +138,23 @@ fn fit(
     files: &mut Files,
 ) -> git::Result<()> {
     let (reader, directory) = (mirror.reader()?, join(root, path));
-    let found = crate::render::content::found(&reader, reader.at(tip, &directory)?)?;
-    if !matches!(found, render::PathContent::Nothing) {
+    let content = |path: &str| crate::render::content::found(&reader, reader.at(tip, path)?);
+    if !matches!(content(&directory)?, PathContent::Nothing) {
         let reason = "already exists: edit its files, or choose another with --path".to_owned();
         return Err(git::Error::Argument { what: format!("the directory {directory}"), reason });
     }
     let parents =
         path.rmatch_indices('/').map(|(at, _)| (&path[..at], &path[at + 1..])).chain([("", path)]);
+    for above in
+        parents.clone().map(|(parent, _)| join(root, parent)).filter(|path| !path.is_empty())
+    {
+        if let PathContent::File(_) | PathContent::Unusable(_) = content(&above)? {
+            return Err(git::Error::Argument {
+                what: above,
+                reason: "is not a directory: choose another --path".to_owned(),
+            });
+        }
+    }
     for (parent, rest) in parents {
         for file in render::edit::KUSTOMIZATION_NAMES.map(|name| join(&join(root, parent), name)) {
             let Some(old) = reader.read_path(tip, &file)? else { continue };

@@ -28,9 +28,16 @@ pub fn new_file(kinds: &Kinds, value: &Value) -> Vec<u8> {
 /// The file names of a kustomization.
 pub const KUSTOMIZATION_NAMES: [&str; 3] = kustomize::NAMES;
 
-/// The text of a kustomization with one more entry in `resources`.
+/// The text of a kustomization with one more entry in `resources`, whose objects must keep their
+/// names and namespaces.
 pub fn with_resource(file: &[u8], resource: &str) -> Result<String, String> {
     let text = std::str::from_utf8(file).map_err(|_| "is not valid UTF-8")?;
+    let is_set = |field: &&str| text.lines().any(|line| line.split(':').next() == Some(field));
+    if let Some(field) = ["namespace", "namePrefix", "nameSuffix"].into_iter().find(is_set) {
+        return Err(format!(
+            "its `{field}` would apply to {resource} too: move that field into the kustomizations of your applications"
+        ));
+    }
     super::document::changed(text, 0, |file| super::tree::push(file, "resources", resource.into()))
 }
 

@@ -127,6 +127,29 @@ pub struct Graphs {
     pub commits: Vec<Mark>,
 }
 
+impl Graphs {
+    /// These graphs of a Prometheus, unless the history has earlier points in the same range, or
+    /// the only ones.
+    #[must_use]
+    pub fn or_older(self, history: Self) -> Self {
+        let first = |all: &Self| {
+            all.graphs
+                .iter()
+                .flat_map(|graph| &graph.series)
+                .filter_map(|one| one.values.iter().position(Option::is_some))
+                .min()
+        };
+        match (first(&self), first(&history)) {
+            (None, Some(_)) => Self {
+                warning: Some("Prometheus has no data for this range yet".to_owned()),
+                ..history
+            },
+            (Some(own), Some(other)) if self.range == history.range && other < own => history,
+            _ => self,
+        }
+    }
+}
+
 /// The commits since the start of a range for whose source and ID `is_shown` is true.
 pub fn marks(view: &View, range: Range, is_shown: impl Fn(&str, &str) -> bool) -> Vec<Mark> {
     let all = deployments::all(view)

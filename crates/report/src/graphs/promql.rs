@@ -45,7 +45,7 @@ pub fn parameters(
             by_workload(format!(r#"container_memory_working_set_bytes{{{only}, container!=""}}"#))
         }
         Measure::Unready => by_workload(format!(
-            r#"(1 - kube_pod_status_ready{{{only}, condition="true"}}) and on (namespace, pod) kube_pod_status_phase{{{only}, phase=~"Pending|Running"}} == 1"#
+            r#"(1 - kube_pod_status_ready{{{only}, condition="true"}}) and on (namespace, pod) kube_pod_status_phase{{{only}, phase=~"Pending|Running"}} == 1 unless on (namespace, pod) kube_pod_owner{{{only}, owner_kind="Node"}}"#
         )),
     };
     let (Range { start, step, points }, end) = (range, range.time(range.points - 1));
