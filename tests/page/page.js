@@ -37,6 +37,27 @@ const map = (name, value) =>
 /** Text that becomes an element, and changes the title, if it is ever read as markup. */
 const MARKUP = '<img src=x onerror="document.title=1"><b>bold</b>';
 
+/** Pushes a new version of the Deployment as a canary; returns the commit and its card. */
+function pushCanary(page, cpu) {
+  const text = fs.readFileSync(path.join(WORK, 'web.yaml'), 'utf8').replace(/cpu: \w+/, `cpu: ${cpu}`);
+  const commit = push(`Request ${cpu}\n\nDeploy-Canary: 10%:manual,50%:manual`, 'web.yaml', text);
+  return { commit, card: page.getByRole('region', { name: `Canary release ${commit.slice(0, 7)}` }) };
+}
+
+/** Presses a button of a release and confirms it; returns the command that was sent. */
+async function decide(card, name, reason) {
+  const dialog = card.page().getByRole('dialog');
+  await card.getByRole('button', { name, exact: true }).click();
+  await dialog.getByLabel('Reason').fill(reason);
+  const [request] = await Promise.all([
+    card.page().waitForRequest(/\/v1\/canary\?/),
+    dialog.getByRole('button', { name }).click(),
+  ]);
+  await dialog.getByText('Done.').waitFor();
+  await dialog.getByRole('button', { name: 'Close' }).click();
+  return request.postDataJSON();
+}
+
 const checks = {
   async 'a push is seen without reloading'({ page, home }) {
     await page.goto(home);
@@ -208,6 +229,39 @@ const checks = {
     assert(took < FIRST_VIEW_MS_MAX, `${took} ms`);
     await context.close();
     return `${files + sent} bytes, ${Math.round(took)} ms`;
+  },
+
+  async 'a canary is advanced and aborted by button'({ page, home }) {
+    const { commit, card } = pushCanary(page, '60m');
+    const share = (version, weight) =>
+      card.getByRole('row', { name: `web ${version}` }).getByText(weight, { exact: true }).waitFor();
+    await page.goto(`${home}#/`);
+    await share('stable', '90%');
+    await share('canary', '10%');
+    await page.getByRole('heading', { name: 'Unhealthy' }).waitFor({ state: 'detached' });
+    assert.equal((await decide(card, 'Promote', MARKUP)).commit, commit);
+    await open(page, '#/objects/Deployment/default/web');
+    await share('canary', '50%');
+    await card.locator('[aria-current=step]').getByText('50%').waitFor();
+    await card.getByText(`Advanced from 10% by kubernetes-admin: ${MARKUP}`).waitFor();
+    assert.deepEqual((await page.evaluate(`${axe}; axe.run('.release')`)).violations, []);
+    await open(page, `#/commits/main/${commit}`);
+    await decide(card, 'Abort', 'too slow');
+    await page.getByText('Reverted by:').waitFor();
+    // The decisions outlast the second version.
+    await card.getByRole('table').waitFor({ state: 'detached' });
+    await card.getByText('Aborted at 50% by kubernetes-admin: too slow').waitFor();
+    assert.equal(await card.getByRole('button').count(), 0);
+    git('pull', '-q', '--ff-only', 'origin', 'main');
+  },
+
+  async 'a canary is fully promoted by button'({ page }) {
+    const { card } = pushCanary(page, '70m');
+    await open(page, '#/');
+    await card.getByRole('link').first().click();
+    await page.getByRole('heading', { name: 'Request 70m' }).waitFor();
+    await decide(card, 'Promote fully', 'urgent');
+    await card.getByText('Promoted', { exact: true }).waitFor();
   },
 };
 

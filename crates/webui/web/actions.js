@@ -16,7 +16,7 @@ const REVERTS_MAX = 10;
 const box = document.getElementById('dialog');
 
 /** A button that opens a question; `fields` are asked for before `run` is called with their values. */
-const button = (label, question) =>
+export const button = (label, question) =>
   h('button', { type: 'button', onclick: () => ask(label, question) }, label);
 
 /** Rolls a source back to the last commit whose rollout succeeded. */

@@ -37,6 +37,7 @@ const COMMIT_TONES = {
 
 /** States of an object that end by themselves. */
 const PASSING = new Set([
+  'Canary',
   'ContainerCreating',
   'Pending',
   'PodInitializing',

@@ -1,6 +1,7 @@
 // One commit: its steps, its author, its problems, and the difference that it made.
 
 import * as actions from '../actions.js';
+import { activeRelease, recordedRelease, releaseCard } from '../canary.js';
 import { h } from '../draw.js';
 import {
   commitLink,
@@ -22,13 +23,15 @@ export const commit = {
     const lines = await get(`mainstay/v1/commits${query({ source })}`);
     const line = lines.find(({ commit: one }) => one.startsWith(id));
     if (!line) throw new Error(`Commit ${id} was not found in source ${source}.`);
+    const recorded = await recordedRelease(source, line.commit);
     // What a commit changed never changes.
     const known = data?.difference;
-    if (known && !known.error) return { line, difference: known };
+    if (known && !known.error) return { line, recorded, difference: known };
     const path = `mainstay/v1/commits/${line.commit}/difference${query({ source })}`;
-    return { line, difference: await get(path).catch((error) => ({ error })) };
+    return { line, recorded, difference: await get(path).catch((error) => ({ error })) };
   },
-  draw({ data: { line, difference }, parts: [source] }) {
+  draw({ data: { line, recorded, difference }, parts: [source] }) {
+    const release = activeRelease(source, line.commit) ?? recorded;
     const warnings = (line.warnings ?? []).filter(({ message }) => message !== line.blockedRollback?.message);
     return [
       title(
@@ -56,6 +59,7 @@ export const commit = {
         headline(line),
       ),
       facts(line, source),
+      release ? releaseCard(release) : null,
       line.problems.length ? section('Problems', problems(line.problems)) : null,
       warnings.length ? section('Warnings', problems(warnings, 'Warnings')) : null,
       line.failure ? section('Rollback reason', failure(withoutRepeats(line), source)) : null,

@@ -2,6 +2,7 @@
 
 import { mayCall, mayDo } from '../access.js';
 import * as actions from '../actions.js';
+import { releaseCard, releases } from '../canary.js';
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
 import { commitLink, hrefs, objectLink, section, state, table, title, tone } from '../parts.js';
@@ -24,6 +25,9 @@ export const object = {
     const line = cluster.overview.workloads.find((one) => isSame(one, key));
     const pods = file?.pods ?? [];
     const message = file?.message || line?.message;
+    const release =
+      key.kind === 'Deployment' &&
+      releases().find(({ deployments }) => deployments.includes(`${key.namespace}/${key.name}`));
     const about = new Set([key, ...pods.map(({ name }) => ({ ...key, kind: 'Pod', name }))].map(words));
     return [
       head(key, file?.replicas?.desired ?? line?.desired ?? 1),
@@ -32,7 +36,8 @@ export const object = {
         file,
         why.find((step) => step.what === key.kind),
       ),
-      message ? h('p', { class: 'message' }, message) : null,
+      message && !(release && message.endsWith(release.message)) ? h('p', { class: 'message' }, message) : null,
+      release ? releaseCard(release) : null,
       pods.length ? section('Pods', podRows(pods, key.namespace)) : null,
       section('Diagnosis', steps(why)),
       section(

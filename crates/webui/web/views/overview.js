@@ -1,6 +1,7 @@
 // The first view: the newest commit on its way, what is not healthy, all workloads and nodes.
 
 import * as actions from '../actions.js';
+import { releaseCard, releases } from '../canary.js';
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
 import {
@@ -36,11 +37,14 @@ export const overview = {
   look: 'wide',
   draw() {
     const { status, commits, workloads, others = [] } = cluster.overview;
-    const troubles = worstFirst([...others, ...workloads.filter((line) => !line.settled)]);
+    // A release that is going well has its own card.
+    const isTrouble = (line) => !line.settled && (line.state !== 'Canary' || tone(line) === 'bad');
+    const troubles = worstFirst([...others, ...workloads.filter(isTrouble)]);
     return [
       title('Overview', h('span', { class: 'buttons' }, actions.revert('main'), actions.freeze())),
       notices(status, commits),
       commits.length ? newest(commits, status) : first(status),
+      releases().map(releaseCard),
       h(
         'div',
         { class: 'columns', key: 'columns' },
