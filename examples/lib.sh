@@ -11,6 +11,8 @@ readonly IMAGE=mainstay-quickstart/web:1
 readonly MIGRATION=mainstay-examples/migrate:1
 # The image for the replicated example.
 readonly STORE=mainstay-examples/store:1
+# The image for the canary example.
+readonly CANARY=mainstay-examples/canary:1
 
 examples=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 story=$(basename "$(cd "$(dirname "$0")" && pwd)")
@@ -99,7 +101,7 @@ clean_up() {
     ms dev stop --clean
   fi
   # The quickstart may still run it.
-  docker image rm "$IMAGE" "$MIGRATION" "$STORE" >/dev/null 2>&1 || true
+  docker image rm "$IMAGE" "$MIGRATION" "$STORE" "$CANARY" >/dev/null 2>&1 || true
   rm -rf "$dir" "$dir-site" "$dir-backup"
   say "clean"
   exit 0
