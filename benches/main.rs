@@ -4,6 +4,10 @@
 
 mod admission;
 mod agent;
+mod canary;
+#[allow(dead_code, reason = "a measurement uses a part of it")]
+#[path = "../tests/cluster/canary/app.rs"]
+mod canary_app;
 #[path = "../tests/cluster/client.rs"]
 mod client;
 mod common;
@@ -51,10 +55,11 @@ static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
 type Run = fn() -> Result<()>;
 
 /// The measurements by name.
-const ALL: [(&str, Run); 27] = [
+const ALL: [(&str, Run); 28] = [
     ("admission", admission::run),
     ("agent", agent::run),
     ("bump", folders::bumped),
+    ("canary", canary::run),
     ("dns", dns::run),
     ("etcd", etcd::run),
     ("folders", folders::run),

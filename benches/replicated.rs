@@ -148,7 +148,13 @@ fn measure(w: &World, method: &str, services: &[usize]) -> Vec<Vec<f64>> {
 }
 
 /// The milliseconds of each request.
-fn load(w: &World, address: SocketAddr, method: &str, clients: usize, time: Duration) -> Vec<f64> {
+pub(crate) fn load(
+    w: &World,
+    address: SocketAddr,
+    method: &str,
+    clients: usize,
+    time: Duration,
+) -> Vec<f64> {
     let (value, together) = ("v".repeat(100), std::sync::Barrier::new(clients));
     let client = |number: usize| {
         w.enter(Some(1));

@@ -195,7 +195,10 @@ fn is_root(path: &str) -> bool {
 fn compiled(path: &str) -> bool {
     let is_example = matches!(
         path,
-        "examples/quickstart/web.rs" | "examples/hooks/migrate.rs" | "examples/replicated/store.rs"
+        "examples/quickstart/web.rs"
+            | "examples/hooks/migrate.rs"
+            | "examples/replicated/store.rs"
+            | "examples/canary/web.rs"
     );
     is_example || path.starts_with("benches/programs/") || path.starts_with("tests/") && named(path)
 }

@@ -3,6 +3,7 @@
 //! are skipped.
 
 mod backup;
+mod canary;
 mod client;
 mod drill;
 mod fencing;

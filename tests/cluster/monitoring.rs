@@ -105,6 +105,8 @@ fn monitoring_has_data_for_every_panel_sends_alerts_and_is_removed_by_a_revert()
         until_data(&w, &format!("sum(up{{job='{job}'}}) == {count} == count(up{{job='{job}'}})"));
     }
     until_data(&w, "count(up{job='pods',namespace='shop'}) == 2");
+    run(w.git(&["pull", "-q", "origin", "main"]));
+    w.push(&[("web.json", &web("3"))], "Try a version\n\nDeploy-Canary: 50%:manual");
     panels().values().for_each(|query| until_data(&w, query));
     until("all graphs of the UI from Prometheus", || {
         w.get(2, "http://127.0.0.1/name");
@@ -116,7 +118,7 @@ fn monitoring_has_data_for_every_panel_sends_alerts_and_is_removed_by_a_revert()
             .then_some(())
     });
 
-    run(w.git(&["pull", "-q", "origin", "main"]));
+    w.healthy(1, &revert(&w, "HEAD"));
     expect_alert(&w);
     run(w.git(&["revert", "--no-edit", "HEAD", "HEAD~"]));
     w.healthy(1, &revert(&w, &commit));

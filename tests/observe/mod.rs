@@ -110,7 +110,10 @@ fn prometheus_finds_data_behind_every_panel_and_rule() {
         let prometheus = Prometheus::start(&tools, &endpoints);
         // Some panels have data only while the crashing pod exists and the newest commit is in
         // progress.
-        prometheus.until_data(&prometheus::panels(), DEADLINE).await;
+        let mut panels = prometheus::panels();
+        // `cluster::monitoring` has a release.
+        panels.retain(|_, query| !query.contains("mainstay_canary_"));
+        prometheus.until_data(&panels, DEADLINE).await;
         if let Some(folder) = std::env::var_os("MAINSTAY_PICTURES") {
             prometheus.draw_boards(folder.as_ref()).await;
         }

@@ -35,6 +35,7 @@ mod authn;
 mod authz;
 mod backend;
 mod caller;
+mod canaries;
 mod changes;
 pub mod cli_routes;
 mod codec;
@@ -80,6 +81,7 @@ pub use backend::{
     RollbackRequest, SchedulerBackend, SecretsBackend, StoreBackend, TokenBackend, WriteRequest,
 };
 pub use caller::{Peer, User};
+pub use canaries::{CanaryCommand, CanaryVerb};
 pub use failure::{Cause, Details, Failure};
 pub use foreign::is_foreign;
 pub use freeze::{FreezeReport, FreezeRequest};
@@ -90,7 +92,7 @@ pub use monitoring::MonitoringRequest;
 pub use request::{RequestInfo, ResourceInfo};
 pub use resources::{NO_KEY, Writes};
 pub use router::{Front, Routers, routers};
-pub use streams::connect_to_service;
+pub use streams::{connect_to_pod, connect_to_service};
 pub use top::usage;
 
 pub(crate) use context::Api;

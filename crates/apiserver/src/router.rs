@@ -19,8 +19,8 @@ use tower::{Service, ServiceExt};
 
 use crate::{
     Api, BODY_BYTES_MAX, Backend, Peer, RequestInfo, User, adopt, aggregation, audit, authn, authz,
-    cli_routes, discovery, failure, fairness, foreign, freeze, gate, headers, health, metrics,
-    monitoring, openapi, request, resources, reviews, terminal, tokens, top, ui,
+    canaries, cli_routes, discovery, failure, fairness, foreign, freeze, gate, headers, health,
+    metrics, monitoring, openapi, request, resources, reviews, terminal, tokens, top, ui,
 };
 
 /// The routes of a server. The TLS listener puts a [`Peer`] into the extensions of each request
@@ -45,7 +45,8 @@ pub struct Routers {
 
 fn tls(api: Api) -> Front {
     let closed = cli_routes::routes().merge(freeze::routes()).merge(adopt::routes());
-    let closed = closed.merge(terminal::routes()).merge(monitoring::routes());
+    let closed =
+        closed.merge(terminal::routes()).merge(monitoring::routes()).merge(canaries::routes());
     let closed = closed.merge(metrics::routes());
     let open = Router::new()
         .route("/healthz", get(health::live))

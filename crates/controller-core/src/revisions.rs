@@ -1,5 +1,6 @@
 //! Reads the revisions of workloads: their numbers, and the revision that a pod belongs to.
 
+pub use canary::versions::HASH_LABEL;
 use k8s_openapi::api::{
     apps::v1::{ControllerRevision, ReplicaSet},
     core::v1::PodTemplateSpec,
@@ -9,9 +10,6 @@ use state::View;
 
 /// The label that names the revision of a pod.
 pub const REVISION_LABEL: &str = "controller-revision-hash";
-
-/// The label that separates the pods of one ReplicaSet from those of another.
-pub const HASH_LABEL: &str = "pod-template-hash";
 
 /// The number of a revision; a newer one has a higher number.
 pub fn number(revision: &ControllerRevision) -> i64 {
@@ -50,15 +48,7 @@ pub fn hash(revision: &ControllerRevision) -> &str {
 
 /// Whether a ReplicaSet has this template, apart from the hash label.
 pub fn same_template(set: &ReplicaSet, template: &PodTemplateSpec) -> bool {
-    let without_hash = |template: &PodTemplateSpec| {
-        let mut template = template.clone();
-        if let Some(labels) = template.metadata.as_mut().and_then(|m| m.labels.as_mut()) {
-            labels.remove(HASH_LABEL);
-        }
-        template
-    };
-    let own = set.spec.template.as_ref();
-    own.is_some_and(|own| kinds::is_same_template(&without_hash(own), &without_hash(template)))
+    canary::versions::has_template(set, template, &[])
 }
 
 /// The annotation with the number of a rollout.

@@ -53,6 +53,7 @@ pub const CONTROLLERS: &[Controller] = &[
     cluster::lease::CONTROLLER,
     cluster::roster::CONTROLLER,
     cluster::eviction::CONTROLLER,
+    workloads::release::CONTROLLER,
     workloads::deployment::CONTROLLER,
     workloads::replica_set::CONTROLLER,
     workloads::replica_set::REPLICATION_CONTROLLER,

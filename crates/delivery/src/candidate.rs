@@ -13,6 +13,8 @@ use kinds::{
 use model::{CommitId, CommitName, Key, Object, ObjectError, Problem, Timestamp};
 use state::{DesiredObject, Origin, View};
 
+use crate::canaries::CanaryRequest;
+
 /// The Git metadata of a commit.
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -39,6 +41,8 @@ pub struct PerCommit {
     pub disables_monitoring: bool,
     /// If only some commits override freezes: the objects that they change.
     pub unfrozen: Option<BTreeSet<Key>>,
+    /// Whether all of them are reverts.
+    pub are_reverts: bool,
     /// The ids of the commits that they revert.
     pub reverts: Vec<String>,
 }
@@ -91,6 +95,8 @@ pub struct Candidate {
     pub reverts: Vec<String>,
     /// For the first commit of a rebuilt cluster: the healthy heads of the previous cluster.
     pub previously_healthy: Vec<String>,
+    /// What the commit says about canary and blue-green releases.
+    pub canary: CanaryRequest,
     /// The Helm releases, which are recorded before the commit is applied.
     pub releases: Vec<render::helm::CommitRelease>,
 }

@@ -18,7 +18,7 @@ use model::{CommitId, CommitName, GroupKind, Key, Object, Timestamp};
 use state::{Change, Command, Head, OutboxItem, View};
 
 use crate::{
-    blocked, commit_conditions, commit_timings, failure,
+    blocked, canaries, commit_conditions, commit_timings, failure,
     failure::{PROBLEMS_MAX, RevertOutcome},
     health::{health_summary, is_current},
     key_of, rollout, rollout_status,
@@ -148,7 +148,7 @@ fn plan_source(
             if status.timings.failed_at.is_none() {
                 commit_timings::note(view, &name, &mut status.timings, inputs.now);
             }
-            wake_at.extend(update_health(id, head, status, unready, health.count, inputs));
+            wake_at.extend(update_health(view, &name, head, status, unready, health.count, inputs));
         }
     }
     share_failures(view, source, &mut judged);
@@ -328,7 +328,8 @@ fn forget(view: &View, head: &CommitName, batch: &mut Batch) {
 /// Updates the status of the applied commit from the health of all `count` workloads of its source;
 /// returns the time of the next check.
 fn update_health(
-    id: &CommitId,
+    view: &View,
+    CommitName { source, id }: &CommitName,
     head: &Head,
     status: &mut CommitStatus,
     unready: &[Unready],
@@ -340,7 +341,8 @@ fn update_health(
         return None;
     };
     let was_healthy = status.timings.healthy_at.is_some();
-    let deadline = Some(rollout_status::deadline(status, head.at, inputs)).filter(|_| !was_healthy);
+    let deadline = (!was_healthy && !canaries::is_in_progress(view, source))
+        .then(|| rollout_status::deadline(view, source, status, head.at, inputs));
     let is_late = deadline.is_some_and(|deadline| deadline <= inputs.now);
     // A workload in a rollout uses that rollout's deadline, and its failure is attributed to that
     // commit.

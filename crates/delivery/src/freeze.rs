@@ -31,12 +31,29 @@ pub(crate) fn hold(
     is_overridden: impl Fn(&Key) -> bool,
     now: Timestamp,
 ) -> Option<CommitHold> {
-    let mut active = active(view, source, manifests, now);
+    let active = active(view, source, Some(manifests), now);
     if active.is_empty() {
         return None;
     }
     let mut changed = changed(view, wanted, deletes);
     changed.retain(|(key, _)| !is_overridden(key));
+    last_to_expire(active, &changed)
+}
+
+/// The freeze that covers any of these objects of a source's applied commit.
+pub(crate) fn covers(
+    view: &View,
+    source: &str,
+    keys: &[Key],
+    now: Timestamp,
+) -> Option<CommitHold> {
+    last_to_expire(active(view, source, None, now), &changed(view, &[], keys))
+}
+
+fn last_to_expire(
+    mut active: BTreeMap<String, (FreezeSpec, Timestamp)>,
+    changed: &[(&Key, &str)],
+) -> Option<CommitHold> {
     active.retain(|_, (spec, _)| changed.iter().any(|(key, file)| concerns(spec, key, file)));
     let (name, (spec, until)) = active.into_iter().max_by_key(|(_, (_, until))| *until)?;
     Some(CommitHold { freeze: name, until_at: until.0, reason: spec.reason })
@@ -47,14 +64,14 @@ pub(crate) fn hold(
 fn active(
     view: &View,
     source: &str,
-    manifests: &Manifests,
+    manifests: Option<&Manifests>,
     now: Timestamp,
 ) -> BTreeMap<String, (FreezeSpec, Timestamp)> {
     let running = view.list::<Freeze>(None).filter_map(|(object, freeze)| {
         let owner = view.origin(object.key())?.source.as_str();
-        let spec = match owner == source {
-            true => manifests.object(object.key())?.object.view::<Freeze>()?.spec.clone(),
-            false => freeze.spec.clone(),
+        let spec = match manifests.filter(|_| owner == source) {
+            Some(new) => new.object(object.key())?.object.view::<Freeze>()?.spec.clone(),
+            None => freeze.spec.clone(),
         };
         let until = spec.end().filter(|until| *until > now)?;
         let whole = view.get::<GitSource>("", source).and_then(GitSource::parent);

@@ -25,11 +25,10 @@ pub(crate) fn version<'a>(view: &'a View, object: &'a Object) -> Vec<&'a Object>
     let sets = sets.map(|set| (set, newest_pods(view, set)));
     // With the `Recreate` strategy, the previous set has the newest revision until its pods are
     // gone.
+    let template = canary::versions::template(view, object.key(), deployment);
     let is_newest = |set: &Object| {
         set.annotation(REVISION) == object.annotation(REVISION)
-            && set
-                .view()
-                .is_some_and(|set| revisions::same_template(set, &deployment.spec.template))
+            && set.view().is_some_and(|set| revisions::same_template(set, &template))
     };
     // The pods are checked first: most sets have none, and reading the revision means decoding the
     // set.

@@ -27,6 +27,7 @@ use state::{
 
 use crate::{
     approval,
+    canaries::{self, CanaryRequest, start::Start},
     candidate::{changed, first_seen, record, status_of},
     commit_policy, deadline, deletion,
     deletion::{Pruning, Removal},
@@ -146,6 +147,7 @@ pub fn candidate(
     let policy = failure::policy_of_source(view, name);
     let settings = Settings::of(&trailers, &per_commit, policy, deadline_of);
     problems.extend(settings.problems);
+    let canary = CanaryRequest::of(&trailers, &per_commit, &mut problems);
     problems.extend(order::problems(view, name, manifests, &wanted));
     problems.extend(crate::replicated::problems(view, name, manifests, &wanted));
     problems.extend(wanted.iter().filter_map(|desired| view.claimed(desired)));
@@ -188,6 +190,7 @@ pub fn candidate(
         repeats,
         purpose,
         hooks,
+        canary,
         retained: deletion::still_retained(view, name, &retained, |key| manifests.contains(key)),
         retried_content: repetition.map(|repetition| repetition.content).unwrap_or_default(),
         unpushed: None,
@@ -207,6 +210,7 @@ pub fn candidate(
         warnings,
         commit,
     };
+    canaries::validate(view, &mut candidate);
     if candidate.problems.is_empty() {
         candidate.problems = too_large(view, &candidate);
     }
@@ -565,14 +569,20 @@ fn adopt(
 ) -> Vec<Command> {
     let source = candidate.spec.source.as_str();
     let head = view.head_of(source).map(|h| h.commit.clone());
-    let chunks = chunks(changed.iter().map(|desired| {
+    let Start { objects, deferred, .. } = canaries::start::plan(view, candidate);
+    let unmanaged = Vec::from_iter(objects.iter().map(|desired| desired.object.key().clone()));
+    let managed = changed.iter().map(|desired| {
         let mut desired = (*desired).clone();
         desired.origin.rollouts = rollout::assign(view, &desired, candidate.purpose);
         desired
-    }));
+    });
+    let chunks = chunks(managed.chain(objects));
     let waiting = crate::unused_config::waiting(view, candidate);
-    let (mut left, deletes): (Vec<Key>, Vec<Key>) =
-        candidate.deletes.iter().cloned().partition(|key| waiting.contains(key));
+    let (mut left, deletes): (Vec<Key>, Vec<Key>) = candidate
+        .deletes
+        .iter()
+        .cloned()
+        .partition(|key| waiting.contains(key) || deferred.contains(key));
     left.extend(candidate.left.iter().cloned());
     let parts = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
     let adopt = |(i, upserts): (usize, Vec<DesiredObject>)| Adopt {
@@ -588,7 +598,13 @@ fn adopt(
         parts,
         merged: None,
     };
-    crate::removal_parts::split_removals(chunks.into_iter().enumerate().map(adopt).collect())
+    // The objects of a release become visible with the commit, and leave the source in its last
+    // part.
+    let last = (!unmanaged.is_empty())
+        .then(|| Adopt { left: unmanaged, ..adopt((chunks.len(), Vec::new())) });
+    crate::removal_parts::split_removals(
+        chunks.into_iter().enumerate().map(adopt).chain(last).collect(),
+    )
 }
 
 /// The commands that record why a commit was rejected; they change none of its objects.

@@ -8,6 +8,7 @@
 
 pub mod approval;
 pub mod blocked;
+pub mod canaries;
 pub mod candidate;
 pub mod commit;
 mod commit_conditions;

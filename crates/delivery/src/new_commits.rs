@@ -10,7 +10,7 @@ use kinds::GitSource;
 use model::CommitId;
 
 use crate::{
-    deadline, failure, freeze, purpose,
+    canaries, deadline, failure, freeze, purpose,
     repository::{GitCommit, RepositoryError, RepositoryView, is_below},
 };
 
@@ -24,7 +24,8 @@ const COMMITS_MAX: usize = 1000;
 pub(crate) const RENDERED_MAX: usize = 100;
 
 /// The trailers with which users control how a commit is applied.
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 7] = [
+    canaries::TRAILER,
     render::TRAILER,
     render::NAMING_TRAILER,
     freeze::OVERRIDE_TRAILER,
@@ -47,6 +48,12 @@ pub(crate) struct NewCommit {
 impl NewCommit {
     pub(crate) fn is_merge(&self) -> bool {
         self.git.parents.len() > 1
+    }
+
+    /// Whether a person or the cluster made the commit in order to undo others.
+    pub(crate) fn is_revert(&self) -> bool {
+        purpose::is_git_revert(&self.git.subject)
+            || purpose::declared(&self.git.trailers) == kinds::CommitPurpose::Rollback
     }
 
     /// Whether the commit changes a file in a directory.

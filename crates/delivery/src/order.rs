@@ -22,7 +22,7 @@ use model::{CommitId, Key, Object, Problem};
 use render::Manifests;
 use state::{Change, DesiredObject, Origin, View};
 
-use crate::{health::is_current, rollout, rollout::RolloutOrder};
+use crate::{canaries, health::is_current, rollout, rollout::RolloutOrder};
 
 /// Why a workload that has not started yet is not allowed to start; `None` if it can start.
 ///
@@ -45,11 +45,13 @@ pub fn hold(view: &View, object: &Object) -> Option<String> {
     if own.hook.is_some() && origin.ended.is_some() {
         return Some("has already run for this commit".to_owned());
     }
-    let rollout = rollout::ordering(view, origin)?;
+    let rollout = canaries::ordering(view, key)?;
     if let Some(why) = hold_in_phase(view, key, &own, &rollout) {
         return Some(why);
     }
-    if let Some(dependency) = own.after.iter().find(|other| !is_current(view, other)) {
+    let is_awaited =
+        |other: &Key| !is_current(view, other) && !canaries::lets_start(view, other, object);
+    if let Some(dependency) = own.after.iter().find(|other| is_awaited(other)) {
         return Some(format!("waits for {dependency}"));
     }
     if phase(&own) != HookPhase::Sync {
@@ -60,7 +62,7 @@ pub fn hold(view: &View, object: &Object) -> Option<String> {
         other.namespace == key.namespace
             || !view.object(other).is_some_and(|object| order(object).is_namespaced)
     };
-    let missing = earlier.filter(|(other, _)| !is_current(view, other) && counts(other));
+    let missing = earlier.filter(|(other, _)| is_awaited(other) && counts(other));
     let (other, wave) = missing.min_by_key(|(other, wave)| (*wave, *other))?;
     Some(format!("waits for {other} of wave {wave}"))
 }
@@ -82,7 +84,7 @@ fn was_retained_while_waiting(view: &View, object: &Object) -> bool {
 /// Why a controller cannot update a running workload yet: the hooks of its commit run first.
 pub fn hold_back(view: &View, object: &Object) -> Option<String> {
     view.hooks().next()?;
-    let rollout = rollout::ordering(view, view.origin(object.key())?)?;
+    let rollout = canaries::ordering(view, object.key())?;
     hold_in_phase(view, object.key(), &order(object), &rollout)
 }
 
@@ -167,7 +169,8 @@ fn hold_in_phase(
     let is_awaited = |other: &&Key| {
         let origin = view.origin_in(source, other).filter(|_| !view.is_hook(other));
         own.hook.is_some_and(|hook| is_in_scope(view, key, hook, other))
-            && origin.is_some_and(|origin| rollout::ordering(view, origin).is_some())
+            && origin.is_some()
+            && canaries::ordering(view, other).is_some()
     };
     let mut unready = workloads(view).filter(|other| !is_current(view, other));
     unready.find(is_awaited).map(|other| format!("waits for {other}"))
@@ -235,7 +238,7 @@ fn waiters_in_git(change: &Change, view: &View) -> BTreeSet<Key> {
         return BTreeSet::new();
     }
     let has_order = view.ordered().next().is_some() || view.hooks().next().is_some();
-    if has_order && changes_ordering(change) {
+    if has_order && (changes_ordering(change) || canary::is_record(key)) {
         return workloads(view).cloned().collect();
     }
     let mut found = hook_waiters(change, view);

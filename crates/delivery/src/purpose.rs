@@ -31,7 +31,7 @@ pub const VIA_ROLLBACK: &str = "mainstay rollback";
 pub const VIA_MONITORING: &str = "mainstay monitoring enable";
 
 /// The annotation that `kubectl rollout restart` sets in a pod template.
-const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
+pub(crate) const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 
 /// The value of the last trailer with this name.
 pub(crate) fn trailer<'a>(trailers: &'a [(String, String)], name: &str) -> Option<&'a str> {

@@ -8,13 +8,30 @@ use model::CommitName;
 use state::{Ending, MAIN_SOURCE, View};
 
 use crate::{
+    canaries::resume,
     candidate::{Candidate, hook},
     data_use,
     repository::{RepositoryView, changed_objects},
 };
 
+/// Whether a candidate needs [`continue_previous`].
+pub fn may_continue(view: &View, candidate: &Candidate) -> bool {
+    may_skip_hooks(view, candidate)
+        || resume::waiting(view, &candidate.spec.source).next().is_some()
+}
+
+/// Continues where the previous cluster was: after its hooks, and in its canary releases.
+pub fn continue_previous(repository: &mut RepositoryView<'_>, candidate: &mut Candidate) {
+    if may_skip_hooks(repository.view, candidate) {
+        skip_finished_hooks(repository, candidate);
+    }
+    if candidate.problems.is_empty() {
+        resume::add_releases(repository, candidate);
+    }
+}
+
 /// Whether a candidate is the first of its source, and has both `PreSync` hooks and data.
-pub fn may_skip_hooks(view: &View, candidate: &Candidate) -> bool {
+fn may_skip_hooks(view: &View, candidate: &Candidate) -> bool {
     let wanted = || candidate.wanted.iter();
     view.head_of(&candidate.spec.source).is_none()
         && wanted().filter_map(hook).any(|hook| hook.phase == HookPhase::PreSync)
@@ -22,7 +39,7 @@ pub fn may_skip_hooks(view: &View, candidate: &Candidate) -> bool {
 }
 
 /// Marks the `PreSync` hooks of such a candidate as done if they ran in the previous cluster.
-pub fn skip_finished_hooks(repository: &mut RepositoryView<'_>, candidate: &mut Candidate) {
+fn skip_finished_hooks(repository: &mut RepositoryView<'_>, candidate: &mut Candidate) {
     let recorded = repository.view.commits_of(MAIN_SOURCE);
     let recorded = recorded.flat_map(|(.., commit)| &commit.status.previously_healthy);
     let mut names =

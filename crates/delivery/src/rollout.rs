@@ -106,7 +106,7 @@ pub(crate) struct Membership {
     pub(crate) owner: CommitId,
     /// All commits that changed the workload or its configuration since it was last ready.
     pub(crate) commits: BTreeSet<CommitId>,
-    /// Whether these commits changed only the configuration.
+    /// Whether these commits changed only the configuration, and started no pods with it.
     pub(crate) is_by_configuration: bool,
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn membership(view: &View, source: &str, key: &Key) -> Option<Members
     Some(Membership {
         owner: newest.last()?.clone(),
         commits: lists.iter().flat_map(|(_, commits)| commits.iter().cloned()).collect(),
-        is_by_configuration: own.is_none(),
+        is_by_configuration: own.is_none() && canary::of_deployment(view, key).is_none(),
     })
 }
 

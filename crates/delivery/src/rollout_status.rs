@@ -8,7 +8,7 @@ use model::{CommitName, Key, Object, Timestamp};
 use state::{Ending, View};
 
 use crate::{
-    data_use, failure,
+    canaries, data_use, failure,
     failure::FailedWorkload,
     health::{Waiting, has_pods, version},
     hopeless,
@@ -22,10 +22,18 @@ pub(crate) struct Unready {
     pub(crate) membership: Option<Membership>,
 }
 
-/// The deadline for a commit to become healthy.
-pub(crate) fn deadline(status: &CommitStatus, since: Timestamp, inputs: &Inputs<'_>) -> Timestamp {
+/// The deadline for a commit to become healthy. It starts again at the end of a release.
+pub(crate) fn deadline(
+    view: &View,
+    source: &str,
+    status: &CommitStatus,
+    since: Timestamp,
+    inputs: &Inputs<'_>,
+) -> Timestamp {
     let seconds = status.deadline_seconds.unwrap_or(inputs.timing.commit_deadline_seconds);
-    inputs.after_leader(status.timings.admitted_at.map_or(since, Timestamp), seconds)
+    let own = inputs.after_leader(status.timings.admitted_at.map_or(since, Timestamp), seconds);
+    let ended_at = (own <= inputs.now).then(|| canaries::ended_at(view, source)).flatten();
+    ended_at.map_or(own, |at| own.max(inputs.after_leader(Timestamp(at), seconds)))
 }
 
 /// Updates the status of a commit whose rollout is in progress; returns the time of the next check.
@@ -36,7 +44,7 @@ pub(crate) fn update(
     unready: &[Unready],
     inputs: &Inputs<'_>,
 ) -> Option<Timestamp> {
-    let deadline = deadline(status, inputs.now, inputs);
+    let deadline = deadline(view, &name.source, status, inputs.now, inputs);
     let rollout = status.rollout.as_mut()?;
     let mut members = Vec::new();
     for Unready { waiting, membership } in unready {
@@ -60,24 +68,28 @@ pub(crate) fn update(
         }
         return None;
     };
-    let (mut failed, mut wake_at) = (Vec::new(), deadline);
+    let (mut failed, mut wake_at) = (Vec::new(), Some(deadline).filter(|at| *at > inputs.now));
     // A workload may have failed before its configuration was changed, perhaps to repair it.
     for (waiting, membership) in members.iter().filter(|(_, member)| !member.is_by_configuration) {
         match early_failure(view, waiting, membership, inputs) {
             Ok(workload) => failed.push(workload),
-            Err(at) => wake_at = at.map_or(wake_at, |at| at.min(wake_at)),
+            Err(at) => wake_at = at.into_iter().chain(wake_at).min(),
         }
     }
     if failed.is_empty() && deadline <= inputs.now {
-        // A workload that only waits for others has not failed itself.
-        let is_stuck = members.iter().any(|(waiting, _)| waiting.reason != WAITING);
-        let late = members.iter().filter(|(waiting, _)| !is_stuck || waiting.reason != WAITING);
+        // A workload that only waits for others has not failed itself, and a release has its own
+        // deadlines.
+        let is_stuck = canaries::is_in_progress(view, &name.source)
+            || members.iter().any(|(waiting, _)| waiting.reason != WAITING);
+        let late = members.iter().filter(|(waiting, _)| {
+            !is_stuck || ![WAITING, canary::IN_PROGRESS].contains(&&*waiting.reason)
+        });
         failed =
             late.map(|(w, member)| FailedWorkload::new(w, member, "DeadlineExceeded")).collect();
     }
     if failed.is_empty() {
         rollout.message = with_more(&first.problem.message, members.len());
-        return Some(wake_at);
+        return wake_at;
     }
     fail(view, name, status, &failed, members.len(), inputs.now);
     None

@@ -62,6 +62,12 @@ pub fn combine(
     let new = head.map(|head| NewCommits::read(repository, &head.commit, tip)).transpose()?;
     let Some(new) = new.flatten() else { return Ok(combined) };
     let CombinedTrailers { trailers, per_commit } = &mut combined;
+    per_commit.are_reverts = new.all.is_empty()
+        || new.changes().any(NewCommit::is_revert)
+            && new
+                .changes_in(repository, repository.directory())?
+                .into_iter()
+                .all(NewCommit::is_revert);
     let Some(newest) = new.all.first() else {
         // The branch is reset to an old commit, whose author approved other deletions.
         remove(trailers, render::TRAILER);

@@ -78,14 +78,14 @@ impl SourceSync {
             before.give(&mut candidate.wanted, config);
             candidate.previously_healthy = before.healthy_heads();
         }
-        let candidate = self.without_finished_hooks(&view, candidate).await?;
+        let candidate = self.continue_previous(&view, candidate).await?;
         let patience = Patience::new(clock::now(), self.return_seconds);
         let first = before.unwrap_or_default().await_nodes(&self.store.view(), patience);
         self.apply_candidate(&view, candidate, first, Webhooks::Required).await.map(drop)
     }
 
     /// Before the cluster's first commit: reads what a previous cluster has left on the status
-    /// branch, and restores its Helm releases.
+    /// branch, and restores its Helm releases and canaries.
     async fn recall_previous_cluster(&self) -> Result<Option<PreviousCluster>, Error> {
         if !self.is_main() || self.store.view().head().is_some() {
             return Ok(None);
@@ -98,17 +98,20 @@ impl SourceSync {
         Ok(Some(before))
     }
 
-    /// Skips the hooks that the previous cluster has run for the first commit of a source.
-    pub(crate) async fn without_finished_hooks(
+    /// Makes the first commit of a source continue where the previous cluster was.
+    pub(crate) async fn continue_previous(
         &self,
         view: &View,
         mut candidate: Candidate,
     ) -> Result<Candidate, Error> {
-        if !rebuild::may_skip_hooks(view, &candidate) {
+        if !rebuild::may_continue(view, &candidate) {
             return Ok(candidate);
         }
         self.in_repository(view, move |repository| {
-            repository.for_source(|source| rebuild::skip_finished_hooks(source, &mut candidate));
+            repository.for_source(|source| rebuild::continue_previous(source, &mut candidate));
+            candidate
+                .problems
+                .extend(unopened(&candidate.canary.resumed, &repository.context.keyring));
             candidate
         })
         .await

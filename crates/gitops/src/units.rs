@@ -364,7 +364,7 @@ impl UnitSync {
         }
         tracing::info!(event = "commit seen", source = unit.name, commit = %tip);
         candidate.dropped = dropped;
-        let candidate = importer.without_finished_hooks(&view, candidate).await?;
+        let candidate = importer.continue_previous(&view, candidate).await?;
         importer.apply_candidate(&view, candidate, Vec::new(), Webhooks::Required).await.map(drop)
     }
 }

@@ -13,6 +13,7 @@ mod network;
 mod node;
 mod ownership;
 pub mod pod;
+mod release;
 mod replicas;
 mod value;
 mod workload;

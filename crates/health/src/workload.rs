@@ -6,7 +6,7 @@ use state::View;
 
 use crate::{
     cause::{self, cause},
-    job, pod,
+    job, pod, release,
     replicas::Replicas,
     value::{Health, Shortfall},
 };
@@ -23,7 +23,12 @@ pub fn shortfall(view: &View, object: &Object) -> Option<Shortfall> {
         Some(format!("pod {}: {}", pod.key().name, cause.sentence()))
     };
     match Replicas::of(object) {
-        Some(replicas) => replicas.shortfall(cause),
+        Some(replicas) => match canary::of_deployment(view, object.key()) {
+            Some((one, _)) => {
+                release::shortfall(view, one, object, replicas.shortfall(cause), cause)
+            }
+            None => replicas.shortfall(cause),
+        },
         None => match object.view::<Job>() {
             Some(job) => job::shortfall(job, cause),
             None => of_pod(object.view()?),
@@ -70,6 +75,10 @@ pub(crate) fn with_pods(view: &View, object: &Object, own: Health) -> Health {
     if let Some(pod) = object.view::<Pod>() {
         return of_single_pod(pod, own);
     }
+    let own = match canary::of_deployment(view, object.key()) {
+        Some(_) => release::health(view, object, shortfall(view, object), own),
+        None => own,
+    };
     let is_failed_job = own.is_faulty && object.key().is::<Job>();
     if own.settled || is_failed_job {
         return own;

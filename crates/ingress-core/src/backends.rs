@@ -10,15 +10,17 @@ use std::{
 use k8s_openapi::{
     api::{
         core::v1::{Node, Service, ServicePort},
-        discovery::v1::EndpointSlice,
+        discovery::v1::{Endpoint, EndpointSlice},
         networking::v1::IngressServiceBackend,
     },
     apimachinery::pkg::util::intstr::IntOrString,
 };
-use kinds::{BackendProtocol, Network, external_name, may_alias};
+use kinds::{BackendProtocol, Network, canary::Split, external_name, may_alias};
 use model::{Key, Object, Objects};
 
 use agent_core::network::rules::{conditions, slices_of};
+
+use crate::versions::CanaryEndpoints;
 
 /// A server outside the cluster, whose addresses the proxy looks up in DNS.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +46,7 @@ pub(super) struct Destination {
     pub(super) protocol: BackendProtocol,
     pub(super) endpoints: Vec<SocketAddr>,
     pub(super) external: Option<ExternalHost>,
+    pub(super) canary: Option<CanaryEndpoints>,
 }
 
 /// The Services that Ingresses reference, with their EndpointSlices.
@@ -111,13 +114,32 @@ impl<'a> Backends<'a> {
 
     fn pods(&self, service: &Service, port: Option<&ServicePort>) -> Destination {
         let meta = &service.metadata;
-        let slices = meta.namespace.as_deref().zip(meta.name.as_deref());
-        let slices = slices.and_then(|key| self.slices.get(&key));
-        let endpoints = slices
-            .zip(port)
-            .map(|(slices, port)| usable(slices, port.name.as_deref().unwrap_or_default()));
+        let [namespace, name] =
+            [&meta.namespace, &meta.name].map(|text| text.as_deref().unwrap_or_default());
+        let slices = port.and(self.slices.get(&(namespace, name))).map_or(&[][..], Vec::as_slice);
+        let port_name = port.and_then(|port| port.name.as_deref()).unwrap_or_default();
+        let canary = slices.iter().find_map(|slice| Split::of(slice)).map(|split| {
+            // Testers also reach pods that are not ready only because their weight is 0.
+            let is_serving = |one: &Endpoint| {
+                one.conditions
+                    .iter()
+                    .any(|c| c.serving == Some(true) && c.terminating != Some(true))
+            };
+            let endpoints =
+                usable(slices, port_name, |one| (split.contains(one) && is_serving(one), false));
+            CanaryEndpoints {
+                counter: Split::counter(&split.release, split.weight, namespace, name).into(),
+                split,
+                endpoints,
+            }
+        });
         let protocol = protocol_of(port).unwrap_or_default();
-        Destination { protocol, endpoints: endpoints.unwrap_or_default(), external: None }
+        Destination {
+            protocol,
+            endpoints: usable(slices, port_name, conditions),
+            external: None,
+            canary,
+        }
     }
 }
 
@@ -156,7 +178,11 @@ fn port_of<'a>(service: &'a Service, wanted: &IngressServiceBackend) -> Option<&
 
 /// The ready endpoints of the port with this name or, when none is ready, those that still serve
 /// while they terminate. Service rules choose endpoints in the same way.
-fn usable(slices: &[&EndpointSlice], port: &str) -> Vec<SocketAddr> {
+fn usable(
+    slices: &[&EndpointSlice],
+    port: &str,
+    conditions: impl Fn(&Endpoint) -> (bool, bool),
+) -> Vec<SocketAddr> {
     let (mut ready, mut draining) = (BTreeSet::new(), BTreeSet::new());
     for slice in slices {
         let ports = slice.ports.iter().flatten();

@@ -8,12 +8,13 @@ use kinds::{
 use model::fnv1a;
 
 use super::{
-    Changes, Route, Routes, cors,
+    Changes, Route, Routes, Version, cors,
     hosts::Match,
     login::{self, Admission, PasswordCheck},
     paths::normal_path,
     request::{CertificateState, ClientRule, Request},
     rewrite::{Rewrite, rewrite},
+    versions::{self, CANARY_MARK},
 };
 
 /// The decision about a request.
@@ -50,6 +51,8 @@ pub struct Forward {
     pub client: Option<Arc<ClientRule>>,
     /// The authentication request, which must return a 2xx status first.
     pub auth: Option<Box<AuthRequest>>,
+    /// Whether the request counts for the analysis of a release.
+    pub is_sample: bool,
 }
 
 impl Forward {
@@ -65,6 +68,7 @@ impl Forward {
             host: None,
             client: None,
             auth: None,
+            is_sample: false,
         }
     }
 }
@@ -205,16 +209,18 @@ impl Routes {
         if let Some(canary) = route {
             check_canary(&canary.settings.access, &settings.access, request)?;
         }
-        let route = route.unwrap_or(found.route).clone();
+        let (route, is_sample) =
+            versions::choose(route.unwrap_or(found.route), settings.affinity.as_ref(), request);
         let endpoint = settings.affinity.as_ref().and_then(|affinity| {
-            let (place, cookie) = place(affinity, &route, request)?;
+            let (place, cookie) = place(affinity, route, request)?;
             headers.extend(cookie.map(|cookie| ("set-cookie", cookie)));
             Some(place)
         });
         let auth = settings.access.external.as_ref();
         let auth = auth.map(|auth| self.auth_request(auth, found.route, request)).transpose()?;
         Ok(Decision::Forward(Forward {
-            route,
+            route: route.clone(),
+            is_sample,
             settings: settings.clone(),
             target,
             endpoint,
@@ -396,7 +402,7 @@ fn is_for_canary(route: &Route, request: &Request<'_>) -> bool {
     }
 }
 
-fn cookie<'a>(request: &Request<'a>, name: &str) -> Option<&'a str> {
+pub(crate) fn cookie<'a>(request: &Request<'a>, name: &str) -> Option<&'a str> {
     let cookies = (request.header)("cookie")?.split(';');
     let pairs = cookies.filter_map(|cookie| cookie.trim().split_once('='));
     pairs.into_iter().find_map(|(key, value)| (key == name).then_some(value))
@@ -410,13 +416,19 @@ fn place(
     route: &Route,
     request: &Request<'_>,
 ) -> Option<(usize, Option<String>)> {
-    let mark = |at: &std::net::SocketAddr| format!("{:016x}", fnv1a(at.to_string().as_bytes()));
-    let known = cookie(request, &affinity.cookie);
-    let known = route.endpoints.iter().position(|at| Some(mark(at).as_str()) == known);
+    let known = cookie(request, &affinity.cookie).map(|mark| mark.trim_end_matches(CANARY_MARK));
+    let known = route.endpoints.iter().position(|at| Some(endpoint_mark(at).as_str()) == known);
     if let Some(known) = known {
         return Some((known, None));
     }
     let place = (request.random as usize).checked_rem(route.endpoints.len())?;
-    let mark = mark(&route.endpoints[place]);
+    let version =
+        if matches!(route.version, Some((_, Version::Canary))) { CANARY_MARK } else { "" };
+    let mark = endpoint_mark(&route.endpoints[place]) + version;
     Some((place, Some(format!("{}={mark}; {}", affinity.cookie, affinity.attributes))))
+}
+
+/// The value by which an affinity cookie names an endpoint.
+pub(crate) fn endpoint_mark(at: &std::net::SocketAddr) -> String {
+    format!("{:016x}", fnv1a(at.to_string().as_bytes()))
 }

@@ -19,6 +19,7 @@ mod route;
 #[cfg(test)]
 mod tests;
 mod tls_references;
+mod versions;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -50,6 +51,7 @@ pub use hosts::host_of;
 pub use kinds::{
     BackendProtocol, ClientAuthMode, ExternalAuth, INGRESS_CONDITION, IngressSettings, Network,
     TlsFault, TlsSecret,
+    canary::{Traffic, TrafficReport, Version},
     networking::gateway::{Header, HeaderChanges},
     tls_secret, validity,
 };
@@ -58,6 +60,7 @@ pub use paths::normal_path;
 pub use request::{CertificateState, ClientRule, Request};
 pub use route::{Certificate, Route};
 pub use tls_references::{TlsReference, tls_references};
+pub use versions::Versions;
 
 /// All routes of the cluster.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -2,13 +2,14 @@
 
 use std::{fmt, net::SocketAddr, sync::Arc};
 
-use kinds::{BackendProtocol, IngressSettings, TlsSecret};
+use kinds::{BackendProtocol, IngressSettings, TlsSecret, canary::Version};
 use model::Key;
 
 use crate::{
     backends::{Destination, ExternalHost},
     login::Users,
     request::ClientRule,
+    versions::Versions,
 };
 
 /// The route for one path of one host.
@@ -33,6 +34,10 @@ pub struct Route {
     pub client: Option<Arc<ClientRule>>,
     /// The service of `auth-url`, unless it is on the host of the request.
     pub auth_service: Option<Arc<Route>>,
+    /// During a release: the routes to the two versions of the Service.
+    pub versions: Option<Arc<Versions>>,
+    /// In one of those routes: the counter for its requests, and its version.
+    pub version: Option<(Arc<str>, Version)>,
 }
 
 impl Route {
@@ -43,7 +48,7 @@ impl Route {
         settings: &Arc<IngressSettings>,
         to: Destination,
     ) -> Self {
-        Self {
+        let route = Self {
             ingress: ingress.clone(),
             service: service.to_owned(),
             protocol: settings.protocol.unwrap_or(to.protocol),
@@ -53,6 +58,12 @@ impl Route {
             external: to.external,
             client: None,
             auth_service: None,
+            versions: None,
+            version: None,
+        };
+        Self {
+            versions: to.canary.and_then(|canary| Versions::of(&route, canary)).map(Arc::new),
+            ..route
         }
     }
 }

@@ -164,6 +164,7 @@ impl Forwarder {
         let (mut response, route) = match decision {
             Ok((host, Decision::Forward(forward))) => {
                 let changes = forward.changes.as_deref();
+                let sample = forward.is_sample.then(|| self.counts.sample(&forward.route, began));
                 let carry = || self.carry(&forward, host, caller, &client, request);
                 let carried = match changes.and_then(|changes| changes.duration_max) {
                     // Boxed, so that the future of every other request is smaller.
@@ -171,6 +172,7 @@ impl Forwarder {
                     None => carry().await,
                 };
                 let mut response = carried.unwrap_or_else(Response::from);
+                sample.into_iter().for_each(|sample| sample.finish(&response));
                 if let Some(changes) = changes {
                     headers::change(response.headers_mut(), &changes.response_headers);
                 }

@@ -94,7 +94,7 @@ pub use mainstay_io::{
     CommitRollout, CommitSpec, CommitState, CommitStatus, CommitTimings, DroppedCommit, Freeze,
     FreezeSpec, GROUP, GitReference, GitSource, GitSourceJudged, GitSourceSpec, GitSourceStatus,
     NoticeKind, OnFailure, PathDeadline, PruneSpec, RestoredVolume, RevertState, RolloutState,
-    UnpushedCommit, UnpushedCommits, VerifyMode, VerifySpec,
+    UnpushedCommit, UnpushedCommits, VerifyMode, VerifySpec, canary,
     commit_counts::{COMMIT_SECONDS, CommitTally},
     helm,
     order::{

@@ -23,6 +23,9 @@ pub struct Seal {
     /// The namespace in the file: the values cannot be decrypted in another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
+    /// In the copy for the stable version of a release: the name of the original object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     /// The names of values that are under `stringData` in the file.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub text: BTreeSet<String>,

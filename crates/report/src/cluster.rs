@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use state::{MAIN_SOURCE, View};
 
 use super::{
+    canaries::{self, CanaryReport},
     runs::{is_of_job, staying_pods_of},
     unhealthy::{HealthLine, faults_at, unhealthy},
 };
@@ -139,6 +140,9 @@ pub struct ClusterStatus {
     /// The freezes that block commits, or would block the next commit, sorted by end time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub freezes: Vec<FreezeSummary>,
+    /// The canary and blue-green releases that have two versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub canaries: Vec<CanaryReport>,
     /// In the status of a namespace: the commits of its source, if it has exactly one of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_source: Option<OwnSource>,
@@ -341,6 +345,7 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
         nodes: view.agent_nodes().map(|(_, node)| node_summary(view, node)).collect(),
         sources: view.list::<GitSource>(None).map(|(_, source)| source_summary(source)).collect(),
         freezes: freezes(view),
+        canaries: canaries::all(view, None),
         revision: view.revision().0,
         log,
     }

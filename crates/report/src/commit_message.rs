@@ -82,7 +82,7 @@ fn subjects(view: &View, changes: &[&Change]) -> BTreeSet<String> {
         Subject::Object(key) => Some(key.to_string()),
         Subject::Node(name) => Some(format!("node {name}")),
         // The file of a commit and the front page repeat the state of the objects.
-        Subject::Commit(_) | Subject::Page | Subject::Release(_) => None,
+        Subject::Commit(_) | Subject::Page | Subject::Release(_) | Subject::Canary(_) => None,
     };
     changes.iter().flat_map(|change| touched(view, change)).filter_map(name).collect()
 }
@@ -348,6 +348,9 @@ pub fn note(view: &View, commit: &CommitId) -> String {
         text += &format!("{added} added, {changed} changed, {pruned} pruned\n");
     }
     stages(found).into_iter().for_each(|line| text += &line);
+    for decision in status.canary.iter().flat_map(|canary| &canary.decisions) {
+        text += &format!("{} {decision}\n", moment(decision.at));
+    }
     list(&mut text, "Problems", &status.problems);
     list(&mut text, "Warnings", &status.warnings);
     let evidence = status.failure.iter().flat_map(|failure| &failure.evidence);

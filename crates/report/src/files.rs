@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use canary::Release;
 use health::{controller, lasting_state, pod::is_ready, ready_endpoints};
 use k8s_openapi::{
     api::{
@@ -12,7 +13,7 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::Time,
 };
-use kinds::{Commit, CommitChanges, CommitState, GitSource};
+use kinds::{Commit, CommitChanges, CommitState, GitSource, canary::CanaryStatus};
 use model::{
     GroupKind, Key, NodeName, Object, Problem, Revision,
     text::{file_name, printable},
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use state::{Change, MAIN_SOURCE, View};
 
 use super::{
+    canaries::CANARIES,
     cluster::{ConditionSummary, KindCount, NodeSummary, lasting_node_summary, moment, nodes_of},
     drawing::cluster_svg,
     readme,
@@ -184,6 +186,9 @@ pub struct CommitFile {
     pub message: String,
     /// When the commit reached each stage.
     pub timings: TimingLines,
+    /// The canary or blue-green release that the commit started, with its decisions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<Box<CanaryStatus>>,
     /// How many objects the commit changed relative to the previous commit.
     pub changes: CommitChanges,
     /// The number of objects of each kind in the commit.
@@ -306,6 +311,8 @@ pub(super) enum Subject {
     Commit(String),
     /// A Secret in the record of a Helm release.
     Release(Key),
+    /// The record of a canary or blue-green release.
+    Canary(Key),
     /// The front page alone.
     Page,
 }
@@ -320,6 +327,7 @@ impl Subject {
             }
             Self::Node(name) => Some(format!("nodes/{}", file_name(name.as_str(), ".yaml"))),
             Self::Commit(id) => Some(format!("commits/{id}.yaml")),
+            Self::Canary(key) => Some(format!("{CANARIES}/{}", file_name(&key.name, ".json"))),
             Self::Release(key) => Some(format!("{RELEASES}/{}", file_name(&key.name, ".json"))),
             Self::Page => None,
         }
@@ -336,6 +344,7 @@ impl Subject {
                 let node = view.get("", name.as_str()).filter(|node| state::has_agent(node))?;
                 Some(yaml(&node_file(view, node)))
             }
+            Self::Canary(key) => Release::of(view.object(key)?)?.export(),
             Self::Release(key) => releases::record_file(view.object(key)?),
             Self::Commit(id) => Some(yaml(&commit_file(view.get("", id)?))),
             Self::Page => None,
@@ -360,7 +369,8 @@ fn everything(view: &View) -> BTreeSet<Subject> {
     let nodes = view.agent_nodes().map(|(o, _)| Subject::Node(NodeName(o.key().name.clone())));
     let commits = view.list::<Commit>(None).map(|(o, _)| Subject::Commit(o.key().name.to_string()));
     let records = releases::records(view).map(|o| Subject::Release(o.key().clone()));
-    owned.chain(workloads).chain(nodes).chain(commits).chain(records).collect()
+    let canaries = canary::records(view).map(|(o, _)| Subject::Canary(o.key().clone()));
+    owned.chain(canaries).chain(workloads).chain(nodes).chain(commits).chain(records).collect()
 }
 
 /// The subjects whose files a change touches: the object itself, its owner (a pod is listed in the
@@ -385,6 +395,8 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
         return [Subject::Page].into_iter().chain(own).collect();
     } else if change.old.iter().chain(&change.new).any(kinds::helm::is_record) {
         return [Subject::Release(key.clone())].into();
+    } else if canary::is_record(key) {
+        return touched_by_release(change);
     } else if is_run_noted(view, change) {
         return BTreeSet::new();
     }
@@ -410,6 +422,18 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
         }
     }
     subjects
+}
+
+/// The observations of a release change every few seconds, and are in no file.
+fn touched_by_release(change: &Change) -> BTreeSet<Subject> {
+    let [old, new] = [&change.old, &change.new].map(|record| Release::of(record.as_ref()?));
+    if old.map(|one| (&one.status, one.export())) == new.map(|one| (&one.status, one.export())) {
+        return BTreeSet::new();
+    }
+    let objects = canary::changed(change)
+        .into_iter()
+        .chain(new.into_iter().flat_map(|one| one.deferred.clone()));
+    objects.map(Subject::Object).chain([Subject::Canary(change.key.clone())]).collect()
 }
 
 /// The Ingresses with a file that send requests to a Service: their health depends on it.
@@ -625,6 +649,7 @@ fn commit_file(commit: &Commit) -> CommitFile {
             healthy: timings.healthy_at.map(moment),
             failed: timings.failed_at.map(moment),
         },
+        canary: status.canary.clone(),
         changes: status.changes.clone(),
         counts: status.counts.clone(),
         problems: status.problems.clone(),

@@ -11,6 +11,7 @@
 
 mod branches;
 mod burst;
+pub mod canaries;
 mod claims;
 mod cluster;
 mod commit_message;

@@ -46,6 +46,7 @@ impl<'a> NamespaceReports<'a> {
             unhealthy: unhealthy(self.view, |object| self.contains(object)),
             counts: cluster::counts(self.view, |object| self.contains(object)),
             sources: self.sources.iter().map(|(_, one)| cluster::source_summary(one)).collect(),
+            canaries: super::canaries::all(self.view, Some(self.namespace)),
             own_source: self.only_source().map(|(name, source)| self.commits_of(name, source)),
             revision: self.view.revision().0,
             ..ClusterStatus::default()

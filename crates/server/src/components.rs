@@ -24,7 +24,7 @@ use crate::{
     extension_client::ExtensionClient,
     http::{forward, listen::Services},
     leader_tasks::{
-        aggregation, controller_manager::SharedAgents, dispatch::Dispatch, ipv6,
+        aggregation, canaries, controller_manager::SharedAgents, dispatch::Dispatch, ipv6,
         presence::NodePages,
     },
     membership::{
@@ -174,6 +174,8 @@ impl Components {
         let recording =
             stop.clone().run_until_cancelled_owned(crate::graphs::record(self.backend.clone()));
         loops.spawn(async { recording.await.unwrap_or_default() });
+        let observing = stop.clone().run_until_cancelled_owned(canaries::run(self.backend.clone()));
+        loops.spawn(async { observing.await.unwrap_or_default() });
         loops.spawn(signer::run(store.clone(), keys.clone(), stop.clone()));
         loops.spawn(aggregation::run(extensions.clone(), self.catalog, stop.clone()));
         loops.spawn(self.rotations.run(stop.clone()));

@@ -1,4 +1,4 @@
-//! GET requests to all agents and to Prometheus. Those to pods go through their agents,
+//! GET requests to all agents, to a pod and to Prometheus. Those to pods go through their agents,
 //! because a server may have no route to them.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -6,9 +6,11 @@ use std::{collections::BTreeMap, time::Duration};
 use apiserver::NodeProxy;
 use axum::body::{Body, Bytes, to_bytes};
 use futures_util::{StreamExt, stream};
-use hyper::{Request, Response, body::Incoming, client::conn::http1, header, upgrade::Upgraded};
+use hyper::{
+    Request, Response, StatusCode, body::Incoming, client::conn::http1, header, upgrade::Upgraded,
+};
 use k8s_openapi::api::core::v1::{Node, Service};
-use model::NodeName;
+use model::{Key, NodeName};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
@@ -93,6 +95,21 @@ pub(crate) async fn ask_prometheus(backend: &Backend, path: &str) -> Result<Byte
         .await;
     Ok(to_bytes(Body::new(get(connection, name, path).await?.into_body()), RESPONSE_BYTES_MAX)
         .await?)
+}
+
+/// The status with which a pod responds.
+pub(crate) async fn ask_pod(
+    backend: &Backend,
+    pod: &Key,
+    port: u16,
+    path: &str,
+) -> Result<StatusCode, Failure> {
+    let view = backend.store.view();
+    let connection = apiserver::connect_to_pod(&view, pod, port, |node, request| {
+        backend.send_to_node(node, request)
+    })
+    .await;
+    Ok(get(connection, "localhost", path).await?.status())
 }
 
 async fn get(

@@ -130,6 +130,7 @@ impl Stage {
             ("chat", []) => self.world.chat = Some(Chat::default()),
             ("chat", [state]) => self.set_chat(state)?,
             ("clients", [count]) => self.world.set_clients(parse(count)?),
+            ("canary", rest) => self.perform_canary(rest)?,
             ("peace", []) => self.heal_and_settle(),
             _ => return self.perform_fault(keyword, rest),
         }

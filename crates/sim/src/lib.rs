@@ -12,6 +12,7 @@
 //! network.
 
 mod agents;
+mod canaries;
 mod chat;
 mod claim_data;
 mod clients;

@@ -41,7 +41,8 @@ fn metadata(name: &str) -> Value {
 /// Words: `kind`, `image`, `replicas`, `strategy`, `surge`, `unavailable`, `min-ready`, `deadline`,
 /// `history`, `paused`, `cpu`, `memory`, `grace`, `select=label:value`, `tolerate=key[:seconds]`,
 /// `spread`, `apart`, `config=name`, `probe=no`, `liveness`, `wave`, `after`, `class`, `claim`; for
-/// a large template `pad=bytes`; for a StatefulSet also `partition`, `policy`, `volume=name`.
+/// a large template `pad=bytes`; for a StatefulSet also `partition`, `policy`, `volume=name`; for
+/// a release `canary=steps`, `check=cron-job`.
 pub(super) fn deployment(name: &str, words: &ObjectOptions) -> Value {
     let (_, app) = split(name);
     let kind = words.get("kind").map_or("Deployment", String::as_str);
@@ -97,7 +98,12 @@ pub(super) fn deployment(name: &str, words: &ObjectOptions) -> Value {
         spec["selector"] = json!({ "app": app });
     }
     let mut meta = metadata(name);
-    for (word, annotation) in [("wave", "mainstay.io/wave"), ("after", "mainstay.io/depends-on")] {
+    for (word, annotation) in [
+        ("wave", "mainstay.io/wave"),
+        ("after", "mainstay.io/depends-on"),
+        ("canary", "mainstay.io/canary"),
+        ("check", "canary.mainstay.io/job"),
+    ] {
         if let Some(text) = words.get(word) {
             meta["annotations"][annotation] = text.as_str().into();
         }

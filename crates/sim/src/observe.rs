@@ -22,6 +22,7 @@ impl World {
             self.count_state(change);
         }
         self.examine_claims(before, after, &changes);
+        self.examine_releases(before, after, &changes);
         self.note_data_runs(&changes);
         if self.story.is_muted {
             return;

@@ -153,6 +153,7 @@ impl World {
         let is_hook = next["metadata"]["annotations"].get("argocd.argoproj.io/hook").is_some();
         let now = match (key.kind.kind.as_str(), now) {
             ("ConfigMap" | "Service", _) => return None,
+            (_, None) if canary::active(view).any(|one| one.deferred.contains(key)) => return None,
             ("Job", _) => return (!is_hook).then_some("would run"),
             (_, Some(now)) if kinds::is_workload(key) => now,
             _ => return Some("is not on the list"),

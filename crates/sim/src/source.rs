@@ -186,6 +186,7 @@ impl World {
     /// Makes a tip the head of a source, with the unpushed commits on top, or records why not.
     pub(super) fn admit_tip(&mut self, source: &str, tip: &CommitId) -> Result<(), PollError> {
         let Some(dropped) = self.rebase(source, tip)? else { return Ok(()) };
+        self.restore_releases();
         let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
         let now = self.clocks().now;
         let Some(mut candidate) = self.take(source, tip, &view, &Reading::New) else {
@@ -197,15 +198,15 @@ impl World {
         };
         let patience = Patience::new(now, self.config.timing.node_return_seconds);
         candidate.dropped = dropped;
-        self.skip_finished_hooks(&view, &mut candidate);
+        self.continue_previous(&view, &mut candidate);
         self.settle_candidate(&view, candidate, before.await_nodes(&view, patience)).map(drop)
     }
 
-    /// Skips the hooks that the previous cluster has run for the first commit of a source.
-    pub(super) fn skip_finished_hooks(&mut self, view: &View, candidate: &mut Candidate) {
-        if rebuild::may_skip_hooks(view, candidate) {
+    /// Makes the first commit of a source continue where the previous cluster was.
+    pub(super) fn continue_previous(&mut self, view: &View, candidate: &mut Candidate) {
+        if rebuild::may_continue(view, candidate) {
             let source = candidate.spec.source.clone();
-            self.for_source(view, &source, |git| rebuild::skip_finished_hooks(git, candidate));
+            self.for_source(view, &source, |git| rebuild::continue_previous(git, candidate));
         }
     }
 

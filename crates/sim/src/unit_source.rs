@@ -125,7 +125,7 @@ impl World {
         };
         units::hand_over(&mut candidate, taken);
         candidate.dropped = dropped;
-        self.skip_finished_hooks(view, &mut candidate);
+        self.continue_previous(view, &mut candidate);
         match units::is_known(view, &candidate, unit.is_precaution) {
             true => Ok(()),
             false => self.settle_candidate(view, candidate, Vec::new()).map(drop),

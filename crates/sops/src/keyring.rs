@@ -170,7 +170,13 @@ impl Keyring {
     pub fn open(&self, object: &Object) -> Result<Object, UnsealError> {
         let Some(seal) = Seal::of(object) else { return Ok(object.clone()) };
         if let Some(scope) = seal.controller {
-            return self.open_of_controller(object, scope);
+            let key = object.key();
+            let original = model::Key::new(
+                key.kind.clone(),
+                &key.namespace,
+                seal.name.as_deref().unwrap_or(&key.name),
+            );
+            return self.open_of_controller(object, &original, scope);
         }
         let namespace = object.key().namespace.as_str();
         if seal.namespace.as_deref().is_some_and(|bound| bound != namespace) {
@@ -195,7 +201,12 @@ impl Keyring {
 
     /// Decrypts an object sealed for the Sealed Secrets controller, if the object is within the
     /// scope for which it was sealed.
-    fn open_of_controller(&self, object: &Object, scope: SealScope) -> Result<Object, UnsealError> {
+    fn open_of_controller(
+        &self,
+        object: &Object,
+        original: &model::Key,
+        scope: SealScope,
+    ) -> Result<Object, UnsealError> {
         if self.controller.is_empty() {
             return Err(UnsealError::NoController);
         }
@@ -204,7 +215,7 @@ impl Keyring {
                  have copied the value; seal it again with a narrower scope";
             return Err(UnsealError::Broken(why.to_owned()));
         }
-        let label = controller::label(scope, object.key());
+        let label = controller::label(scope, original);
         let mut value = object.value();
         for (name, stored) in value["data"].as_object_mut().into_iter().flatten() {
             let text = stored.as_str().and_then(|text| STANDARD.decode(text).ok());

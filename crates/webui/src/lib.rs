@@ -18,6 +18,7 @@ macro_rules! files {
 const SOURCES: &[(&str, &[u8])] = files! {
     "access.js"
     "actions.js"
+    "canary.js"
     "cluster.js"
     "colours.css"
     "draw.js"

@@ -5,6 +5,7 @@ pub(crate) mod agent;
 pub(crate) mod approve;
 pub(crate) mod backup;
 pub(crate) mod bootstrap;
+pub(crate) mod canary;
 pub(crate) mod check;
 pub(crate) mod completion;
 pub(crate) mod dev;

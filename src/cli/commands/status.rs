@@ -21,9 +21,17 @@ pub(crate) struct Command {
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let client = Client::find(&command.common)?;
-    let status: ClusterStatus = match command.namespaces.select(&client).await? {
-        Some((_, status)) => status,
-        None => client.get("/mainstay/v1/status").await?,
-    };
+    let status = fetch(&client, &command.namespaces).await?;
     output::print(command.common.output, &status, |s| text::status(&s.clone().of_own_source()))
+}
+
+/// The status of the selected namespace, or of the cluster.
+pub(super) async fn fetch(
+    client: &Client,
+    namespaces: &Namespaces,
+) -> Result<ClusterStatus, Error> {
+    match namespaces.select(client).await? {
+        Some((_, status)) => Ok(status),
+        None => client.get("/mainstay/v1/status").await,
+    }
 }

@@ -15,7 +15,7 @@ use crate::{
         output::{progress::Progress, pulls, text},
     },
     model::CommitId,
-    report::{WaitOutcome, WaitReport},
+    report::{ClusterStatus, WaitOutcome, WaitReport},
 };
 
 /// Longest wait of one request; the next request finds the new leader when a server stops.
@@ -63,8 +63,18 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         WaitOutcome::Failed => Err(Error::no(text::why_not(&report))),
         WaitOutcome::Pending => {
             let time = command.timeout.as_secs();
+            show_releases(&client, &source).await;
             Err(Error::no(format!("not healthy within {time}s: {}", text::why_not(&report))))
         }
+    }
+}
+
+/// Prints the releases that a commit may be waiting for, if the user is allowed to see them.
+async fn show_releases(client: &Client, source: &Selection) {
+    let status: ClusterStatus =
+        client.get(&format!("/mainstay/v1/status?{}", source.query())).await.unwrap_or_default();
+    for release in status.canaries.iter().filter(|one| one.source == source.name()) {
+        output::canary::describe(release).lines().for_each(output::say);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Data on stdout, messages on stderr.
 
 pub(crate) mod annotations;
+pub(crate) mod canary;
 pub(crate) mod progress;
 pub(crate) mod pulls;
 pub(crate) mod text;

@@ -97,6 +97,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
         };
         text += &format!("source {name}{} {}{state}\n", source.url, source.reference);
     }
+    status.canaries.iter().for_each(|one| text += &format!("\n{}", super::canary::describe(one)));
     if !status.counts.is_empty() {
         let row = |(kind, count): (&String, &crate::report::KindCount)| {
             vec![kind.clone(), format!("{}/{}", count.ready, count.desired)]

@@ -2,7 +2,7 @@
 
 mod faults;
 mod operations;
-mod store;
+pub(super) mod store;
 
 use std::{collections::BTreeSet, thread, time::Duration};
 

@@ -56,11 +56,25 @@ impl<'a> Scope<'a> {
         service_env(self.objects, self.namespace(), links != Some(false))
     }
 
+    /// An object in the pod's namespace, or the copy of it that a stable version keeps during a
+    /// release.
+    fn configuration<T: k8s_openapi::Resource>(&self, name: &str) -> Option<&'a Object> {
+        let get = |name: &str| self.objects.get(&Key::of::<T>(self.namespace(), name));
+        let mut sets = self
+            .pod
+            .metadata
+            .owner_references
+            .iter()
+            .flatten()
+            .filter(|owner| owner.kind == "ReplicaSet");
+        sets.find_map(|set| get(&kinds::canary::stable_copy_name(&set.name, name)))
+            .or_else(|| get(name))
+    }
+
     /// The ConfigMap with this name in the pod's namespace; Kubernetes' error message if it is
     /// missing.
     pub fn config_map(&self, name: &str) -> Result<&'a ConfigMap, LookupError> {
-        let key = Key::of::<ConfigMap>(self.namespace(), name);
-        let found = self.objects.get(&key);
+        let found = self.configuration::<ConfigMap>(name);
         found.map_or(Ok(()), opened)?;
         let found = found.and_then(Object::view);
         found.ok_or_else(|| LookupError::Missing(format!("configmap {name:?} not found")))
@@ -69,8 +83,7 @@ impl<'a> Scope<'a> {
     /// The Secret with this name in the pod's namespace; Kubernetes' error message if it is
     /// missing.
     pub fn secret(&self, name: &str) -> Result<&'a Secret, LookupError> {
-        let key = Key::of::<Secret>(self.namespace(), name);
-        let found = self.objects.get(&key);
+        let found = self.configuration::<Secret>(name);
         found.map_or(Ok(()), opened)?;
         let found = found.and_then(Object::view);
         found.ok_or_else(|| LookupError::Missing(format!("secret {name:?} not found")))

@@ -131,6 +131,7 @@ pub(super) fn router<E: ContainerEngine>(
     };
     Router::new()
         .route("/usage", get(measure))
+        .route("/canaries", get(canaries).with_state(vitals.clone()))
         .route("/traffic", get(traffic).with_state(vitals.clone()))
         .route("/containerLogs/{namespace}/{pod}/{container}", get(logs::<E>))
         .with_state(pods.clone())
@@ -138,6 +139,11 @@ pub(super) fn router<E: ContainerEngine>(
         .merge(volumes)
         .layer(middleware::from_fn(servers_only))
         .merge(figures)
+}
+
+/// `/canaries`
+async fn canaries(State(vitals): State<Vitals>) -> Json<ingress_core::TrafficReport> {
+    Json(vitals.requests.map(|counts| counts.versions()).unwrap_or_default())
 }
 
 /// `/traffic`

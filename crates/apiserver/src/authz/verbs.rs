@@ -20,7 +20,7 @@ const LOGS: [Permission; 1] = [("get", "pods", "log")];
 
 /// Whether a request concerns only what the user's permissions in some namespaces already expose.
 /// Each handler limits its response to the `namespace` or `source` that is checked here; those of
-/// `why` and `rollback` also check permissions on the objects.
+/// `why`, `rollback` and `canary` also check permissions on the objects.
 pub(super) fn allows(view: &View, user: &User, info: &RequestInfo, query: &Query) -> bool {
     let Some(route) = info.path.strip_prefix("/mainstay/v1/") else { return false };
     let of_commit = route.strip_prefix("commits/").and_then(|rest| rest.split_once('/'));
@@ -37,7 +37,7 @@ pub(super) fn allows(view: &View, user: &User, info: &RequestInfo, query: &Query
         ("get", "status" | "overview" | "changes" | "tree" | "objects" | "events" | "why", _) => {
             in_namespace(&VIEW)
         }
-        ("get", "graphs", _) => in_namespace(&VIEW),
+        ("get", "graphs", _) | ("post", "canary", _) => in_namespace(&VIEW),
         ("get", "logs", _) => in_namespace(&LOGS),
         ("get", "commits", _) | ("get", _, Some("wait")) => {
             if source.is_some() {

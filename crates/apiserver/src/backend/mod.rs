@@ -51,6 +51,11 @@ pub trait Backend:
         Box::pin(std::future::ready(History::default().graphs(namespace, seconds, self.now())))
     }
 
+    /// The name of the freeze that covers a release.
+    fn freeze_of(&self, _view: &state::View, _release: &canary::Release) -> Option<String> {
+        None
+    }
+
     /// Random bits that cannot be guessed, for names and for ids of requests.
     fn random(&self) -> u128;
 }

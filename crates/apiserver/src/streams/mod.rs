@@ -36,8 +36,8 @@ use super::{
     Api, Failure, ResourceInfo, User,
     admission::{self, Attempt},
 };
-pub use proxy::connect_to_service;
 pub(super) use proxy::strip_hop_by_hop;
+pub use proxy::{connect_to_pod, connect_to_service};
 pub(super) use relay::{IDLE_MAX, join};
 
 /// Whether requests for a resource are served by a pod or a node.

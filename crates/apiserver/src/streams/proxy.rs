@@ -204,6 +204,19 @@ where
     dial_by(ask, &to).await
 }
 
+/// As [`connect_to_service`], for a port of one pod.
+pub async fn connect_to_pod<A>(
+    view: &View,
+    pod: &model::Key,
+    port: u16,
+    ask: impl FnOnce(NodeName, Request) -> A,
+) -> Result<Upgraded, Failure>
+where
+    A: Future<Output = Result<Response, Failure>>,
+{
+    dial_by(ask, &find::pod_port(view, &pod.namespace, &format!("{}:{port}", pod.name))?).await
+}
+
 async fn dial(api: &Api, to: &Destination) -> Result<Upgraded, Failure> {
     dial_by(|node, request| api.backend.send_to_node(node, request), to).await
 }

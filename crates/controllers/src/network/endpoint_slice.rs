@@ -16,7 +16,10 @@ use model::{GroupKind, Key, Labels, Object, Selector};
 use scheduler::ZONE_LABEL;
 use state::{Change, View};
 
-use super::slices::{self, Port, SERVICE_LABEL, Slices};
+use super::{
+    slices::{self, Port, SERVICE_LABEL, Slices},
+    split::Division,
+};
 use crate::workloads::owners;
 
 const NAME: &str = "endpointslice-controller";
@@ -54,8 +57,17 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     services_of_pod(change, view)
 }
 
-/// The Services whose endpoints may change with a pod.
+/// The Services whose endpoints may change with a pod, or with its release.
 pub(super) fn services_of_pod(change: &Change, view: &View) -> BTreeSet<Key> {
+    if canary::is_record(&change.key) {
+        let namespaces = BTreeSet::from_iter(
+            canary::changed(change).into_iter().map(|key| key.namespace.clone()),
+        );
+        let services = namespaces
+            .iter()
+            .flat_map(|name| view.of_kind(&GroupKind::of::<Service>(), Some(name)));
+        return services.map(|service| service.key().clone()).collect();
+    }
     let versions = || [&change.old, &change.new].into_iter().flatten();
     let looks_equal = || shown(change.old.as_ref()) == shown(change.new.as_ref());
     if !change.key.is::<Pod>() || looks_equal() {
@@ -117,7 +129,8 @@ fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     if owners::is_closing(view, &key.namespace) {
         return ReconcileResult::default();
     }
-    let mut slices = Slices::new(view, object, MANAGER, labels(object, spec), pod_name);
+    let mut slices = Slices::new(view, object, MANAGER, labels(object, spec), pod_name)
+        .with_split(Division::of(view, &key.namespace, &selector).split);
     for family in families(spec) {
         let mut wanted = wanted(view, key, spec, &selector, family);
         if wanted.is_empty() {
@@ -141,13 +154,17 @@ pub(super) fn wanted(
     family: &str,
 ) -> EndpointGroups {
     let is_of_family = |ip: &&str| ip.contains(':') == (family == "IPv6");
-    let mut wanted = EndpointGroups::new();
+    let (mut wanted, division) =
+        (EndpointGroups::new(), Division::of(view, &key.namespace, selector));
     for (object, pod) in view.list::<Pod>(Some(&key.namespace)) {
         if pods::is_over(pod) || !selector.matches(object.meta().labels.as_ref()) {
             continue;
         }
         let Some(address) = addresses(pod).find(is_of_family) else { continue };
-        let endpoint = endpoint(view, key, spec, object, pod, address);
+        let mut endpoint = endpoint(view, key, spec, object, pod, address);
+        if division.withheld.contains(object.key().name.as_str()) {
+            endpoint.conditions.get_or_insert_default().ready = Some(false);
+        }
         let of_ports = wanted.entry(ports(spec, pod)).or_default();
         of_ports.insert(object.key().name.to_string(), endpoint);
     }

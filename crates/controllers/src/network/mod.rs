@@ -21,3 +21,4 @@ pub(super) mod load_balancer;
 mod reserved;
 pub(super) mod service_range;
 pub(super) mod slices;
+mod split;

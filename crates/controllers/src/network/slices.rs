@@ -8,6 +8,7 @@ use k8s_openapi::{
     api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
+use kinds::canary::Split;
 use model::{Key, Labels, Object};
 use state::View;
 
@@ -38,6 +39,7 @@ pub(super) struct Slices<'a> {
     owner: &'a Object,
     labels: Labels,
     annotations: Option<Annotations>,
+    split: Option<String>,
     identity: fn(&Endpoint) -> &str,
     /// Stored slices whose ports have not been requested yet.
     stored: Vec<(&'a Object, &'a EndpointSlice)>,
@@ -67,6 +69,7 @@ impl<'a> Slices<'a> {
             owner,
             labels,
             annotations: None,
+            split: None,
             identity,
             stored,
             created: 0,
@@ -79,6 +82,18 @@ impl<'a> Slices<'a> {
     pub(super) fn annotated(mut self, annotations: Annotations) -> Self {
         self.annotations = Some(annotations);
         self
+    }
+
+    /// Sets how the traffic is divided between two versions.
+    pub(super) fn with_split(self, split: Option<Split>) -> Self {
+        Self { split: split.map(|split| serde_json::json!(split).to_string()), ..self }
+    }
+
+    fn annotations(&self, stored: Option<Annotations>) -> Option<Annotations> {
+        let mut all = self.annotations.clone().or(stored).unwrap_or_default();
+        all.remove(Split::NAME);
+        all.extend(self.split.clone().map(|split| (Split::NAME.to_owned(), split)));
+        Some(all).filter(|all| !all.is_empty())
     }
 
     /// Writes the endpoints of one set of ports. An endpoint stays in its slice, so that a change
@@ -133,9 +148,7 @@ impl<'a> Slices<'a> {
     fn update(&mut self, kept: &SliceUpdate<'_>) {
         let mut slice = kept.slice.clone();
         slice.metadata.labels = Some(self.labels.clone());
-        if let Some(annotations) = &self.annotations {
-            slice.metadata.annotations = Some(annotations.clone()).filter(|a| !a.is_empty());
-        }
+        slice.metadata.annotations = self.annotations(slice.metadata.annotations.take());
         let same = kept.slice.endpoints.as_deref().unwrap_or_default() == kept.endpoints;
         if same && slice.metadata == kept.slice.metadata || self.is_full() {
             return;
@@ -165,7 +178,7 @@ impl<'a> Slices<'a> {
                 generate_name: Some(prefix),
                 namespace: Some(owner.namespace.to_string()),
                 labels: Some(self.labels.clone()),
-                annotations: self.annotations.clone().filter(|a| !a.is_empty()),
+                annotations: self.annotations(None),
                 owner_references: Some(vec![controlled_by(self.owner)]),
                 ..ObjectMeta::default()
             },

@@ -87,6 +87,22 @@ pub(super) fn note_pause(rollout: &mut Rollout<'_>) {
     set(&mut rollout.status, says, rollout.inputs.now);
 }
 
+/// Suspends the progress deadline during a release, which has its own, and starts it again after.
+pub(super) fn note_release(rollout: &mut Rollout<'_>, is_released: bool) {
+    let was = get(&rollout.status, PROGRESSING)
+        .is_some_and(|c| c.reason.as_deref() == Some(canary::IN_PROGRESS));
+    let says = match (was, is_released) {
+        (false, true) => progressing(
+            "True",
+            canary::IN_PROGRESS,
+            "A canary or blue-green release is in progress.".to_owned(),
+        ),
+        (true, false) => progressing("True", "CanaryEnded", "The release has ended.".to_owned()),
+        _ => return,
+    };
+    set(&mut rollout.status, says, rollout.inputs.now);
+}
+
 /// Writes the reason why the rollout waits, or removes it; returns whether the condition changed.
 pub(super) fn note_wait(rollout: &mut Rollout<'_>, why: Option<&str>) -> bool {
     let before = get(&rollout.status, WAITING).and_then(|c| c.message.clone());

@@ -17,6 +17,7 @@ pub(super) mod disruption;
 pub(super) mod job;
 pub(super) mod owners;
 pub(super) mod pod_creation;
+pub(crate) mod release;
 pub(super) mod replica_set;
 pub(super) mod revisions;
 pub(super) mod stateful_set;

@@ -117,6 +117,7 @@ impl Review<'_> {
             (_, None) => Ok(()),
             (_, Some(next)) if is_hook(&next) => Ok(()),
             (_, Some(next)) if runs_to_completion(&next) => Err(format!("{key} would run again")),
+            (None, Some(_)) if crate::canaries::is_deferred(self.plan.view, key) => Ok(()),
             (Some(now), Some(next)) if compared(&now) == compared(&next) => Ok(()),
             (Some(now), Some(next))
                 if is_replicated_service(&now) != is_replicated_service(&next) =>
@@ -237,7 +238,7 @@ fn is_hook(object: &Object) -> bool {
 }
 
 /// Whether an object is a Job, or a pod that is not restarted after it succeeds.
-pub(super) fn runs_to_completion(object: &Object) -> bool {
+pub(crate) fn runs_to_completion(object: &Object) -> bool {
     let policy = object.view::<Pod>().and_then(|pod| pod.spec.as_ref()?.restart_policy.as_deref());
     object.key().is::<Job>() || policy.is_some_and(|policy| policy != "Always")
 }

@@ -137,6 +137,9 @@ impl Opener {
 
     fn has_shut(&self, view: &View, kind: &GroupKind) -> bool {
         let sealed = view.origins_of(kind).filter_map(|(key, _)| view.object(key));
+        let copies =
+            canary::active(view).flat_map(|one| &one.members).flat_map(canary::Member::copies);
+        let sealed = sealed.chain(copies.filter_map(|key| view.object(&key)));
         let mut sealed = sealed.filter(|object| object.annotation(Seal::NAME).is_some());
         sealed.any(|object| self.keyring.open(object).is_err())
     }

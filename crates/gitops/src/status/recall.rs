@@ -11,8 +11,8 @@ use report::releases::{RELEASES, read_record};
 /// Timeout in seconds for fetching the branch.
 const FETCH_SECONDS_MAX: u64 = 60;
 
-/// Reads the addresses and nodes on the remote's status branch, and the records of Helm releases;
-/// empty when the remote has none.
+/// Reads the addresses and nodes on the remote's status branch, and the records of Helm releases
+/// and canaries; empty when the remote has none.
 pub(crate) fn recalled(mirror: &Mirror) -> git::Result<(PreviousCluster, Vec<Object>)> {
     let mut recalled = PreviousCluster::default();
     let within = Duration::from_secs(FETCH_SECONDS_MAX);
@@ -26,6 +26,9 @@ pub(crate) fn recalled(mirror: &Mirror) -> git::Result<(PreviousCluster, Vec<Obj
     let unlimited = Limits { commit_bytes: u64::MAX, ..Limits::default() };
     for file in reader.files(&tip, RELEASES, &|_| true, &unlimited)?.files {
         records.extend(read_record(&reader.read(file.blob)?));
+    }
+    for file in reader.files(&tip, report::canaries::CANARIES, &|_| true, &unlimited)?.files {
+        records.extend(canary::Release::import(&reader.read(file.blob)?));
     }
     Ok((recalled, records))
 }

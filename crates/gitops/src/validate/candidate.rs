@@ -97,6 +97,9 @@ pub(crate) fn compare(
     let mut candidate =
         intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
     candidate.warnings.extend(rendered.chart_warnings());
+    if purpose.is_preview() && candidate.problems.is_empty() {
+        candidate.warnings.extend(delivery::canaries::announcement(view, &candidate));
+    }
     super::links::check(reader, view, rendered, &mut candidate)?;
     delivery::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
     Ok(candidate)

@@ -7,7 +7,9 @@ use model::{CommitName, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{BlockedRollback, CommitRollout, DroppedCommit, OnFailure, UnpushedCommits};
+use super::{
+    BlockedRollback, CommitRollout, DroppedCommit, OnFailure, UnpushedCommits, canary::CanaryStatus,
+};
 use crate::{CommitTally, Kind, meta::field::Check};
 
 /// A Git commit that the cluster has seen. Its name is the full commit ID, or `<source>.<id>` for a
@@ -144,6 +146,9 @@ pub struct CommitStatus {
     /// The rollout of the workloads that the commit changed. Set only if the commit was accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<CommitRollout>,
+    /// The canary or blue-green release that the commit started, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<Box<CanaryStatus>>,
     /// The commits up to this one that have not been pushed yet. Set only on the applied commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unpushed: Option<UnpushedCommits>,

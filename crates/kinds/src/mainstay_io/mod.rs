@@ -11,6 +11,7 @@ use k8s_openapi::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub mod canary;
 mod commit;
 pub(crate) mod commit_counts;
 mod freeze;

@@ -42,6 +42,7 @@ fn large_commit() -> Candidate {
         dropped: Vec::new(),
         reverts: Vec::new(),
         previously_healthy: Vec::new(),
+        canary: Default::default(),
     }
 }
 

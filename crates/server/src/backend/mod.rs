@@ -89,6 +89,10 @@ impl apiserver::Backend for Backend {
         crate::graphs::read(self, namespace, seconds).boxed()
     }
 
+    fn freeze_of(&self, view: &state::View, release: &canary::Release) -> Option<String> {
+        delivery::canaries::freeze(view, release, self.now()).map(|hold| hold.freeze)
+    }
+
     fn random(&self) -> u128 {
         rand::random()
     }

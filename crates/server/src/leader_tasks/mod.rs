@@ -4,6 +4,7 @@ pub(crate) mod acme;
 pub(crate) mod acme_timing;
 pub(crate) mod aggregation;
 pub(crate) mod autoscale;
+pub(crate) mod canaries;
 pub(crate) mod controller_manager;
 pub(crate) mod dispatch;
 pub(crate) mod ipv6;

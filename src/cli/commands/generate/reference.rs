@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// An example call of each subcommand.
-pub(crate) const EXAMPLES: [&str; 58] = [
+pub(crate) const EXAMPLES: [&str; 61] = [
     "mainstay dev --detach",
     "mainstay dev status",
     "mainstay dev url web -n shop",
@@ -52,6 +52,9 @@ pub(crate) const EXAMPLES: [&str; 58] = [
     "mainstay volume backup data -n shop --to data.tar",
     "mainstay volume restore data -n shop --from data.tar",
     "mainstay volume undelete data -n shop",
+    "mainstay canary status",
+    "mainstay canary promote web -n shop",
+    "mainstay canary abort web -n shop --reason INC-42",
     "mainstay monitoring enable",
     "mainstay replication status cart -n shop",
     "mainstay replication skip cart 1042 -n shop",

@@ -12,6 +12,7 @@ use super::{
     lines::{List, headline},
     screen::{Screen, Text},
 };
+use crate::cli::output::canary::describe;
 
 /// Maximum width of a cell, except the last in its row.
 const CELL_COLUMNS_MAX: usize = 40;
@@ -35,7 +36,15 @@ pub(super) fn draw(screen: &Screen, area: Rect, buffer: &mut Buffer) {
         }
         None => {
             lists(screen).render(tabs, buffer);
-            draw_list(screen, body, buffer);
+            let releases = String::from_iter(
+                screen.status.canaries.iter().map(|one| format!("\n{}", describe(one))),
+            );
+            let rows =
+                u16::try_from(releases.lines().count()).unwrap_or(u16::MAX).min(body.height / 2);
+            let [list, below] =
+                Layout::vertical([Constraint::Fill(1), Constraint::Length(rows)]).areas(body);
+            draw_list(screen, list, buffer);
+            Paragraph::new(releases).render(below, buffer);
         }
     }
     TextLine::from(keys(screen)).dim().render(foot, buffer);

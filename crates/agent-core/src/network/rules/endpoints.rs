@@ -9,6 +9,7 @@ use k8s_openapi::api::{
     core::v1::Node,
     discovery::v1::{Endpoint, EndpointSlice},
 };
+use kinds::canary::Split;
 use model::NodeName;
 use scheduler::ZONE_LABEL;
 use smol_str::SmolStr;
@@ -45,6 +46,8 @@ pub(crate) struct EndpointState {
     for_node: Hint,
     /// The endpoint's zone hint.
     for_zone: Hint,
+    /// For a pod of a canary: the percentage of connections that all of them get.
+    canary_weight: Option<u8>,
 }
 
 /// Which clients an endpoint should serve (`trafficDistribution` of the Service).
@@ -80,6 +83,8 @@ pub(crate) struct Usable {
     pub(crate) cluster: BTreeSet<SocketAddr>,
     /// The endpoints on this node, by the same rule without the hints.
     pub(crate) local: BTreeSet<SocketAddr>,
+    /// The endpoints of a canary, with its percentage of the connections.
+    canary: BTreeMap<SocketAddr, u8>,
 }
 
 /// The nodes whose endpoints a client may get.
@@ -92,6 +97,31 @@ pub(crate) enum Scope {
 }
 
 impl Usable {
+    /// Whether the endpoints may have different weights.
+    pub(crate) fn is_split(&self) -> bool {
+        !self.canary.is_empty()
+    }
+
+    /// Each endpoint with the chance that it is chosen if no earlier one was, as a fraction.
+    pub(crate) fn chances(&self, scope: Scope) -> impl Iterator<Item = (SocketAddr, usize, usize)> {
+        let all = self.within(scope);
+        let canary = all.iter().filter(|at| self.canary.contains_key(at)).count();
+        let (stable, percent) = (
+            all.len() - canary,
+            self.canary.values().min().map_or(0, |weight| usize::from(*weight)),
+        );
+        let weight = move |at: &SocketAddr| match self.canary.contains_key(at) {
+            _ if canary == 0 || stable == 0 => 1,
+            true => percent * stable,
+            false => (100 - percent) * canary,
+        };
+        let mut rest = all.iter().map(weight).sum::<usize>();
+        all.iter().map(move |at| {
+            rest -= weight(at);
+            (*at, weight(at), rest + weight(at))
+        })
+    }
+
     /// The endpoints on these nodes.
     pub(crate) fn within(&self, scope: Scope) -> &BTreeSet<SocketAddr> {
         match scope {
@@ -111,12 +141,18 @@ pub(crate) fn by_service<'a>(
     for slice in slices {
         let is_of_family = slice.address_type == facts.family().as_str();
         let Some(service) = service_of(slice).filter(|_| is_of_family) else { continue };
-        let ports = all.entry(service).or_default();
+        let (ports, split) = (all.entry(service).or_default(), Split::of(slice));
         for port in slice.ports.iter().flatten() {
             let Some(number) = port.port.and_then(|p| u16::try_from(p).ok()) else { continue };
             let name = port.name.as_deref().unwrap_or_default();
             let seen = ports.entry(name.into()).or_default();
-            seen.extend(slice.endpoints.iter().flatten().flat_map(|e| see(e, number, facts)));
+            seen.extend(
+                slice
+                    .endpoints
+                    .iter()
+                    .flatten()
+                    .flat_map(|e| see(e, number, split.as_ref(), facts)),
+            );
         }
     }
     all
@@ -126,6 +162,7 @@ pub(crate) fn by_service<'a>(
 fn see(
     endpoint: &Endpoint,
     port: u16,
+    split: Option<&Split>,
     facts: &Facts<IpAddr>,
 ) -> impl Iterator<Item = EndpointState> {
     let (node, zone) = (&facts.node, facts.zone.as_deref());
@@ -135,6 +172,9 @@ fn see(
     let nodes = hints.iter().flat_map(|h| h.for_nodes.iter().flatten()).map(|n| n.name.as_str());
     let zones = hints.iter().flat_map(|h| h.for_zones.iter().flatten()).map(|z| z.name.as_str());
     let (for_node, for_zone) = (Hint::of(nodes, Some(node.as_str())), Hint::of(zones, zone));
+    let canary_weight = split
+        .filter(|split| split.weight > 0 && split.contains(endpoint))
+        .map(|split| split.weight);
     let family = facts.family();
     let addresses = endpoint.addresses.iter().filter_map(|a| kinds::endpoint_address(a));
     addresses.filter(move |ip| Family::of(*ip) == family).map(move |ip| EndpointState {
@@ -144,6 +184,7 @@ fn see(
         draining,
         for_node,
         for_zone,
+        canary_weight,
     })
 }
 
@@ -157,9 +198,12 @@ pub(crate) fn usable(seen: &[EndpointState]) -> Usable {
     let or_draining = |ready: BTreeSet<SocketAddr>, draining: &dyn Fn(&EndpointState) -> bool| {
         if ready.is_empty() { pick(draining) } else { ready }
     };
-    let hint = decisive_hint(seen);
+    let canary = BTreeMap::from_iter(seen.iter().filter_map(|s| Some((s.at, s.canary_weight?))));
+    // A zone may have only one of the versions.
+    let hint = decisive_hint(seen).filter(|_| canary.is_empty());
     let is_near = |s: &EndpointState| hint.is_none_or(|hint| hint(s) == Hint::Here);
     Usable {
+        canary,
         cluster: or_draining(pick(&|s| s.ready && is_near(s)), &|s| s.draining),
         local: or_draining(pick(&|s| s.ready && s.local), &|s| s.draining && s.local),
     }

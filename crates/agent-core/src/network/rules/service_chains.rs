@@ -1,14 +1,12 @@
 //! The iptables chains of one port of a Service.
 
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
-};
+use std::net::{IpAddr, SocketAddr};
 
 use model::{Address, Cidr};
 use smol_str::SmolStr;
 
 use super::{
+    endpoints::Scope,
     facts::Facts,
     family::Family,
     names::{hashed, in_comment},
@@ -130,16 +128,16 @@ impl Port<'_> {
         let external = self.node_port.is_some() || !self.outside.is_empty();
         let mut chains = vec![];
         if !self.internal_local || external {
-            chains.push(("KUBE-SVC-", &self.endpoints.cluster));
+            chains.push(("KUBE-SVC-", Scope::Cluster));
         }
         if self.internal_local || external && self.external_local {
-            chains.push(("KUBE-SVL-", &self.endpoints.local));
+            chains.push(("KUBE-SVL-", Scope::Local));
         }
-        for (prefix, endpoints) in chains {
+        for (prefix, scope) in chains {
             let chain = self.chain(prefix);
             let mut body =
                 if chain == self.internal_chain() { self.masquerade(facts) } else { vec![] };
-            body.extend(self.spread(endpoints));
+            body.extend(self.spread(scope));
             rules.put(Table::Nat, chain, body);
         }
         if external && self.external_local {
@@ -171,23 +169,24 @@ impl Port<'_> {
         ]
     }
 
-    /// DNAT to one of `endpoints`, all with the same probability: the i-th of n is chosen with
-    /// 1/(n-i) if no earlier one was.
-    fn spread(&self, endpoints: &BTreeSet<SocketAddr>) -> Vec<String> {
+    /// DNAT to a random endpoint.
+    fn spread(&self, scope: Scope) -> Vec<String> {
         let mut body = vec![];
         if let Some(seconds) = self.affinity {
-            body.extend(endpoints.iter().map(|at| self.stick(*at, seconds)));
+            body.extend(self.endpoints.within(scope).iter().map(|at| self.stick(*at, seconds)));
         }
-        for (i, at) in endpoints.iter().enumerate() {
-            let rest = endpoints.len() - i;
+        for (at, weight, rest) in self.endpoints.chances(scope) {
             let chance = match rest {
-                1 => String::new(),
+                _ if weight == rest => String::new(),
                 // Ten digits are more than xt_statistic keeps.
                 #[expect(clippy::cast_precision_loss, reason = "a count of endpoints")]
-                n => format!(" -m statistic --mode random --probability {:.10}", 1.0 / n as f64),
+                n => format!(
+                    " -m statistic --mode random --probability {:.10}",
+                    weight as f64 / n as f64
+                ),
             };
             let remember = match self.affinity {
-                Some(_) => format!(" -m recent --set {}", self.memory(*at)),
+                Some(_) => format!(" -m recent --set {}", self.memory(at)),
                 None => String::new(),
             };
             let protocol = self.protocol;

@@ -64,12 +64,21 @@ pub(super) fn own_objects(view: &View, node: &NodeName) -> BTreeMap<Key, Object>
         for_ingresses(view).into_iter().for_each(&mut add);
         surroundings(view).iter().for_each(&mut add);
     }
+    let members = Vec::from_iter(canary::active(view).flat_map(|release| &release.members));
     // Agents do not run the mirror pods that represent mainstay's components.
     for object in view.pods_on(node).filter(|object| !state::is_part_pod(object)) {
         add(object);
         let spec = object.view::<Pod>().and_then(|pod| pod.spec.as_ref());
         let used = spec.map(|spec| used_by(spec, &object.key().namespace)).unwrap_or_default();
         used.iter().filter_map(|key| view.object(key)).for_each(&mut add);
+        let stable = members.iter().filter(|member| {
+            member.deployment.namespace == object.key().namespace
+                && object.controller().is_some_and(|set| set.name == member.stable)
+        });
+        stable
+            .flat_map(|member| member.copies())
+            .filter_map(|key| view.object(&key))
+            .for_each(&mut add);
         let claims = spec.into_iter().flat_map(|spec| claims(object.key(), spec));
         spec.into_iter().flat_map(|spec| of_the_cluster(view, spec)).for_each(&mut add);
         for claim in claims.filter_map(|claim| view.object(&claim.key)) {

@@ -158,6 +158,7 @@ impl<'a> Workload<'a> {
         let pods = view.list::<Pod>(Some(&key.namespace));
         let own = pods.filter(|(pod, _)| selector.matches(pod.meta().labels.as_ref()));
         let replicas = spec["replicas"].as_i64().and_then(|n| i32::try_from(n).ok()).unwrap_or(1);
+        let own = own.filter(|(pod, _)| !canary::versions::is_on_standby(view, object.key(), pod));
         Ok(Self { object, replicas, pods: own.collect() })
     }
 

@@ -31,7 +31,7 @@
 //! | `keep-none-N` | masquerades all clients, then the same |
 //! | `keep-all-N` | preserves the address of all clients, and chooses one of N local endpoints |
 //! | `node-keep-…`, `udp-keep-…` | the same three for node ports, and for UDP |
-//! | `sticky-…` | the only per-Service chains: those with session affinity |
+//! | `sticky-…` | the only per-Service chains: those with session affinity or a canary |
 //!
 //! The corresponding iptables chains remain, without Services. Both kinds of rules see each packet;
 //! the hook priorities determine which see it first.
@@ -247,10 +247,8 @@ fn put_choice(
     if !table.has_chain(&chain) {
         table.chain(chain.clone(), "", choice.rules(facts));
     }
-    match port.affinity {
-        Some(seconds) => Some(put_sticky(table, facts, port, choice, scope, seconds)),
-        None => Some(chain),
-    }
+    let has_own_chain = port.affinity.is_some() || port.endpoints.is_split();
+    Some(if has_own_chain { put_own_chain(table, facts, port, choice, scope) } else { chain })
 }
 
 impl Choice {
@@ -312,34 +310,33 @@ impl Choice {
     }
 }
 
-/// The chain of a port with session affinity: a client that used an endpoint within the given time
-/// gets it again, and the time starts again.
-fn put_sticky(
+/// The chain of a port with weights or session affinity. With the latter, a client that used an
+/// endpoint within the given time gets it again, and the time starts again.
+fn put_own_chain(
     table: &mut Contents,
     facts: &Facts<IpAddr>,
     port: &Port<'_>,
     choice: Choice,
     scope: Scope,
-    seconds: i32,
 ) -> SmolStr {
     let (name, protocol) = (port.full_name(), number(port.protocol));
     let (ip, address) = (port.family.in_nftables(), address_type(port.family));
-    let endpoints = port.endpoints.within(scope);
     let mut rules: Vec<String> = choice.mark(facts).into_iter().collect();
     let mut choices = vec![];
-    for (i, at) in endpoints.iter().enumerate() {
-        let clients = hashed(CLIENTS, &[&name, port.protocol, &at.to_string()]);
-        // When the set is full, further clients get any endpoint each time.
-        let types = format!("type {address}; size 65536; flags dynamic,timeout");
-        table.declare("set", clients.clone(), types);
-        let keep = format!(
-            "update @{clients} {{ {ip} saddr timeout {seconds}s }} meta l4proto {protocol} dnat to {at}"
-        );
-        rules.push(format!("{ip} saddr @{clients} {keep}"));
-        choices.push(match endpoints.len() - i {
-            1 => keep,
-            // The i-th of n is chosen with 1/(n-i) if no earlier one was.
-            rest => format!("numgen random mod {rest} 0 {keep}"),
+    for (at, weight, rest) in port.endpoints.chances(scope) {
+        let mut take = format!("meta l4proto {protocol} dnat to {at}");
+        if let Some(seconds) = port.affinity {
+            let clients = hashed(CLIENTS, &[&name, port.protocol, &at.to_string()]);
+            // When the set is full, further clients get any endpoint each time.
+            let types = format!("type {address}; size 65536; flags dynamic,timeout");
+            table.declare("set", clients.clone(), types);
+            take = format!("update @{clients} {{ {ip} saddr timeout {seconds}s }} {take}");
+            rules.push(format!("{ip} saddr @{clients} {take}"));
+        }
+        choices.push(match weight {
+            _ if weight == rest => take,
+            1 => format!("numgen random mod {rest} 0 {take}"),
+            _ => format!("numgen random mod {rest} < {weight} {take}"),
         });
     }
     rules.extend(choices);

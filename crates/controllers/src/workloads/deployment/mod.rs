@@ -4,7 +4,10 @@
 //! this step leads to the next plan. Source:
 //! kubernetes.io/docs/concepts/workloads/controllers/deployment.
 
+mod release;
+
 use std::{
+    borrow::Cow,
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
 };
@@ -21,7 +24,7 @@ use delivery::order;
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentSpec, DeploymentStatus, ReplicaSet, ReplicaSetSpec},
-        core::v1::{Namespace, Pod},
+        core::v1::{Namespace, Pod, PodTemplateSpec},
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
@@ -60,6 +63,7 @@ fn all(view: &View) -> BTreeSet<Key> {
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let mut found = touched(change, view);
     found.extend(order::waiters(change, view).into_iter().filter(|key| key.is::<Deployment>()));
+    found.extend(canary::changed(change).into_iter().filter(|key| view.object(key).is_some()));
     found
 }
 
@@ -184,6 +188,10 @@ pub(super) struct Rollout<'a> {
     view: &'a View,
     object: &'a Object,
     pub(super) deployment: Deployment,
+    /// The template of the newest pods.
+    template: Cow<'a, PodTemplateSpec>,
+    /// The size with which a release creates their ReplicaSet.
+    first_size: Option<i32>,
     pub(super) status: DeploymentStatus,
     /// Every ReplicaSet of the Deployment, oldest first.
     pub(super) sets: Vec<Set<'a>>,
@@ -198,7 +206,7 @@ impl<'a> Rollout<'a> {
     fn new(
         view: &'a View,
         object: &'a Object,
-        deployment: &Deployment,
+        deployment: &'a Deployment,
         inputs: &'a Inputs<'a>,
     ) -> Self {
         let mut batch = Batch::default();
@@ -207,10 +215,23 @@ impl<'a> Rollout<'a> {
         let set = |(object, typed)| Set { object: Some(object), typed, changed: false };
         let mut sets: Vec<Set<'_>> = claimed.into_iter().map(set).collect();
         sets.sort_by(|a, b| (a.born(), a.name()).cmp(&(b.born(), b.name())));
-        let new = sets.iter().position(|s| same_template(&s.typed, &spec.template));
+        let template = canary::versions::template(view, object.key(), deployment);
+        let new = sets.iter().position(|s| same_template(&s.typed, &template));
         let status = deployment.status.clone().unwrap_or_default();
         let (limits, deployment) = (limits(spec), deployment.clone());
-        Self { view, object, deployment, status, sets, new, limits, inputs, batch }
+        Self {
+            view,
+            object,
+            deployment,
+            template,
+            first_size: None,
+            status,
+            sets,
+            new,
+            limits,
+            inputs,
+            batch,
+        }
     }
 
     pub(super) fn desired(&self) -> i32 {
@@ -247,7 +268,7 @@ impl<'a> Rollout<'a> {
     /// running, even when the Deployment has to wait for other objects.
     fn goes_on(&self, survivors: &Survivors) -> bool {
         let collisions = self.status.collision_count.unwrap_or(0);
-        let hash = kinds::template_hash(&self.deployment.spec.template, collisions);
+        let hash = kinds::template_hash(&self.template, collisions);
         let (namespace, name) = (&self.object.key().namespace, &self.object.key().name);
         let set = Key::of::<ReplicaSet>(namespace, &format!("{name}-{hash}"));
         survivors.of_set(self.view, &set) > 0
@@ -260,6 +281,9 @@ impl<'a> Rollout<'a> {
     /// proportion, and does nothing else while they have the old number, so the rollout stops. Here
     /// the old ReplicaSets are scaled down, as for any `Recreate`.
     fn step(&mut self) -> Progress {
+        if self.follow_release() {
+            return Progress::Ignored;
+        }
         status::note_pause(self);
         let mixed = self.is_recreate() && self.sets.iter().filter(|s| s.size() > 0).count() > 1;
         if self.is_paused() || self.is_scaled() && !mixed {
@@ -405,16 +429,17 @@ impl<'a> Rollout<'a> {
 
     fn create(&mut self, revision: i64) {
         let collisions = self.status.collision_count.unwrap_or(0);
-        let hash = kinds::template_hash(&self.deployment.spec.template, collisions);
+        let hash = kinds::template_hash(&self.template, collisions);
         let name = format!("{}-{hash}", self.object.key().name);
         if self.view.object(&Key::of::<ReplicaSet>(&self.object.key().namespace, &name)).is_some() {
             // Another template has the same hash: the next step uses another name.
             self.status.collision_count = Some(collisions + 1);
             return;
         }
-        let size = match self.is_recreate() {
-            true => self.desired(),
-            false => rollout::new_size(self.desired(), self.limits, 0, self.total()),
+        let size = match self.first_size {
+            Some(size) => size,
+            None if self.is_recreate() => self.desired(),
+            None => rollout::new_size(self.desired(), self.limits, 0, self.total()),
         };
         let mut typed = self.replica_set(&name, &hash, size);
         let annotations = typed.metadata.annotations.get_or_insert_default();
@@ -437,7 +462,7 @@ impl<'a> Rollout<'a> {
             labels.insert(HASH_LABEL.to_owned(), hash.to_owned());
             Some(labels)
         };
-        let mut template = spec.template.clone();
+        let mut template = self.template.clone().into_owned();
         let meta = template.metadata.get_or_insert_default();
         meta.labels = hashed(meta.labels.take());
         let mut selector = spec.selector.clone();

@@ -1,0 +1,187 @@
+//! Canary and blue-green releases: moves each through its steps, and removes what it leaves behind.
+//!
+//! In: the records that `delivery` stores with a commit. Out: their next states, which the
+//! controllers of Deployments and EndpointSlices follow. The crate `canary` has the state machine.
+
+mod helpers;
+
+use std::collections::BTreeSet;
+
+use canary::{
+    Action, Member, Phase, Release, Strategy,
+    analysis::{self, Verdict},
+    progress::Facts,
+    settings::Settings,
+    versions,
+};
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
+use delivery::canaries;
+use k8s_openapi::api::{
+    apps::v1::Deployment,
+    coordination::v1::Lease,
+    core::v1::{Event, Node},
+};
+use kinds::Commit;
+use model::{Key, Object, Timestamp};
+use state::{Change, Command, OutboxItem, View};
+
+const NAME: &str = "canary-controller";
+
+/// Runs every release.
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
+
+fn all(view: &View) -> BTreeSet<Key> {
+    canary::records(view).map(|(record, _)| record.key().clone()).collect()
+}
+
+fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
+    let key = &change.key;
+    if key.is::<Event>() || key.is::<Lease>() || key.is::<Node>() {
+        return BTreeSet::new();
+    }
+    let is_near = |release: &Release| {
+        release.status.deployments.iter().any(|name| name.split('/').next() == Some(&key.namespace))
+    };
+    let concerned = canary::records(view).filter(|(record, release)| {
+        key.namespace.is_empty() || record.key() == key || is_last_step(release) || is_near(release)
+    });
+    concerned.map(|(record, _)| record.key().clone()).collect()
+}
+
+fn is_last_step(Release { status, .. }: &Release) -> bool {
+    status.phase == Phase::Progressing && status.step >= status.steps.len()
+}
+
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some((record, release)) =
+        view.object(key).and_then(|record| Some((record, Release::of(record)?)))
+    else {
+        return ReconcileResult::default();
+    };
+    let (mut batch, head) = (Batch::default(), view.head_of(&release.commit.source));
+    if release.is_restored {
+        head.iter().for_each(|_| batch.delete(record));
+        return batch.into_result(None);
+    }
+    let mut next = release.clone();
+    let has_lost_stable = |member: &mut Member| {
+        release.is_unfinished() && view.object(&member.stable_key()).is_none()
+    };
+    let lost = Vec::from_iter(next.members.extract_if(.., has_lost_stable));
+    next.deferred.extend(lost.iter().flat_map(Member::copies));
+    if !lost.is_empty() && next.members.is_empty() {
+        next.supersede("ended, because its stable version was deleted");
+    }
+    let after = |since, seconds| inputs.after_leader(since, seconds);
+    let wake_at = next.advance(&facts(view, release, inputs, &after));
+    let mut commands =
+        if next == *release { publish(view, release) } else { vec![next.replace(record)] };
+    if commands.is_empty() {
+        commands = helpers::sync(view, release);
+    }
+    if commands.is_empty() && is_over(view, release) {
+        leftovers(view, release).chain([record]).for_each(|object| batch.delete(object));
+        commands = batch.into_commands();
+    }
+    ReconcileResult { commands, wake_at, ..ReconcileResult::default() }
+}
+
+fn facts<'a>(
+    view: &View,
+    release: &Release,
+    inputs: &Inputs<'_>,
+    after: &'a dyn Fn(Timestamp, i64) -> Timestamp,
+) -> Facts<'a> {
+    let deployments =
+        || release.members.iter().filter_map(|member| view.object(&member.deployment));
+    let stopped = |object: &Object| match &object.view::<Deployment>()?.spec {
+        spec if spec.paused == Some(true) => Some(format!("{} is paused", object.key())),
+        spec => (spec.replicas == Some(0)).then(|| format!("{} is scaled to zero", object.key())),
+    };
+    let is_short = |one: &&Object| {
+        versions::available(versions::newest(view, one.key())) < versions::canary_size(release, one)
+    };
+    let others = || {
+        Some(is_last_step(release).then(|| canaries::unready_workload(view, release))??.to_string())
+    };
+    let usual_keep_seconds = if release.status.strategy == Strategy::BlueGreen { 600 } else { 30 };
+    Facts {
+        now: inputs.now,
+        after,
+        deadline_seconds: release.deadline_seconds.unwrap_or(inputs.timing.commit_deadline_seconds),
+        keep_seconds: deployments()
+            .filter_map(|one| Settings::of(one).keep_seconds)
+            .max()
+            .unwrap_or(usual_keep_seconds),
+        stopped: deployments().find_map(stopped),
+        missing: deployments()
+            .find(is_short)
+            .map(|one| format!("the new pods of {}/{}", one.key().namespace, one.key().name))
+            .or_else(others),
+        freeze: canaries::freeze(view, release, inputs.now)
+            .map(|hold| (hold.freeze, Timestamp(hold.until_at))),
+        verdict: match canaries::failure(view, release) {
+            Some(_) => Verdict::Failed("the rollout of the commit failed".to_owned()),
+            None => analysis::of_release(view, release),
+        },
+    }
+}
+
+/// Copies the status to the commit, and reports new decisions in events and in the commit's note.
+fn publish(view: &View, release: &Release) -> Vec<Command> {
+    let object = view.object(&Key::of::<Commit>("", &release.commit.to_string()));
+    let Some((object, commit)) = object.zip(view.commit(&release.commit)) else {
+        return Vec::new();
+    };
+    // A commit that is applied again has a new release.
+    let is_replaced = release.members.is_empty()
+        && canary::active(view)
+            .any(|other| other.commit == release.commit && other.name != release.name);
+    if is_replaced || commit.status.canary.as_deref() == Some(&release.status) {
+        return Vec::new();
+    }
+    let (mut status, mut batch) = (commit.status.clone(), Batch::default());
+    let known =
+        status.canary.replace(Box::new(release.status.clone())).unwrap_or_default().decisions;
+    batch.status(object, &status);
+    for decision in release.status.decisions.iter().filter(|decision| !known.contains(decision)) {
+        let (reason, message) = (
+            format!("Canary{:?}", decision.action),
+            format!("Commit {} was {decision}", release.commit.id.short()),
+        );
+        let report = if decision.action == Action::Aborted { Batch::warning } else { Batch::event };
+        for deployment in
+            release.members.iter().filter_map(|member| view.object(&member.deployment))
+        {
+            report(&mut batch, deployment, NAME, &reason, message.clone());
+        }
+    }
+    let note = (known != release.status.decisions)
+        .then(|| Command::Enqueue(OutboxItem::Note(release.commit.clone())));
+    batch.into_commands().into_iter().chain(note).collect()
+}
+
+/// Whether only one version has pods that could get traffic.
+fn is_over(view: &View, release: &Release) -> bool {
+    let mut retired = release
+        .retired
+        .iter()
+        .filter(|set| versions::retired_by(view, set).is_some())
+        .filter_map(|set| view.object(set));
+    !release.is_unfinished()
+        && release.keep_seconds.is_none()
+        && retired.all(|set| view.owned_by(set.uid()).all(Object::is_terminating))
+}
+
+/// The objects that were kept for the stable version, unless Git or another release has them.
+fn leftovers<'a>(view: &'a View, release: &Release) -> impl Iterator<Item = &'a Object> + use<'a> {
+    let kept = |one: &Release| {
+        BTreeSet::from_iter(
+            one.members.iter().flat_map(Member::copies).chain(one.deferred.iter().cloned()),
+        )
+    };
+    let needed =
+        canary::active(view).filter(|other| other.name != release.name).flat_map(kept).collect();
+    let unused = (&kept(release) - &needed).into_iter().filter(|key| view.origin(key).is_none());
+    unused.filter_map(|key| view.object(&key))
+}

@@ -1,0 +1,171 @@
+//! Canary and blue-green releases in the simulator: the commands of scripts, and simulated traffic.
+
+mod invariants;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use canary::{Release, observation::PERIOD_SECONDS};
+use k8s_openapi::api::{
+    apps::v1::Deployment,
+    core::v1::{ConfigMap, Pod},
+    discovery::v1::EndpointSlice,
+};
+use kinds::canary::{Split, TrafficReport, stable_copy_name};
+use model::{Key, NodeName};
+use state::{Expect, Op, Part, View};
+
+use super::{
+    commands::{CommandResult, Stage, parse, span},
+    manifest,
+    world::World,
+};
+
+/// The requests for each Service between two rounds of observations.
+const REQUESTS: u64 = 1000;
+
+impl Stage {
+    /// `canary promote|full|abort DEPLOYMENT`, `canary traffic TIME ERROR-PERCENT`, `canary status`
+    pub(super) fn perform_canary(&mut self, words: &[&str]) -> CommandResult {
+        let (view, now) = (self.world.view().ok_or("no leader")?, self.world.clocks().now);
+        match words {
+            ["status"] => self.world.story.say(&describe(&view)),
+            ["traffic", time, errors] => self.world.send_traffic(span(time)?, parse(errors)?),
+            [verb @ ("promote" | "full" | "abort"), name] => {
+                let (namespace, name) = manifest::split(name);
+                let mut release =
+                    canary::of_deployment(&view, &Key::of::<Deployment>(namespace, name))
+                        .ok_or("no release")?
+                        .0
+                        .clone();
+                match *verb {
+                    "abort" => release.abort("admin", "wrong prices", now)?,
+                    _ => release.promote(*verb == "full", "admin", "looks good", now)?,
+                }
+                self.world.write(vec![Op::Put {
+                    object: release.to_object(),
+                    expect: Expect::Any,
+                    part: Part::Main,
+                }])?;
+            }
+            _ => {
+                return Err(
+                    "canary promote|full|abort NAME, canary traffic TIME PERCENT, canary status"
+                        .to_owned(),
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+impl World {
+    /// Divides requests as the EndpointSlices say, and lets the leader observe them.
+    fn send_traffic(&mut self, time: Duration, error_percent: u64) {
+        let mut counts = [TrafficReport::new()];
+        for _ in 0..time.as_secs() / PERIOD_SECONDS {
+            self.run_until(self.now + Duration::from_secs(PERIOD_SECONDS));
+            let Some(view) = self.view() else { continue };
+            for (object, slice) in view.list::<EndpointSlice>(None) {
+                let Some((split, service)) =
+                    Split::of(slice).filter(|one| one.weight > 0).zip(object.controller())
+                else {
+                    continue;
+                };
+                let both = counts[0]
+                    .entry(Split::counter(
+                        &split.release,
+                        split.weight,
+                        &object.key().namespace,
+                        &service.name,
+                    ))
+                    .or_default();
+                for number in 0..REQUESTS {
+                    let is_canary = number * 100 / REQUESTS < split.weight.into();
+                    both[usize::from(is_canary)]
+                        .count(is_canary && number % 100 < error_percent, Duration::ZERO);
+                }
+            }
+            for (record, release) in canary::records(&view).filter(|(_, one)| one.is_observed()) {
+                let mut next = release.clone();
+                next.observe(&view, &counts, Vec::new());
+                drop(self.propose(vec![next.replace(record)]));
+            }
+        }
+    }
+
+    /// Stores the records on the status branch, in a cluster without a commit.
+    pub(super) fn restore_releases(&mut self) {
+        let Some(view) = self.view().filter(|view| view.head().is_none()) else { return };
+        let files = self
+            .repository
+            .status_tree
+            .iter()
+            .filter(|(path, _)| path.starts_with(report::canaries::CANARIES));
+        for object in Vec::from_iter(
+            files
+                .filter_map(|(_, file)| Release::import(file))
+                .filter(|one| view.object(one.key()).is_none()),
+        ) {
+            drop(self.write(vec![Op::Put { object, expect: Expect::Absent, part: Part::Main }]));
+        }
+    }
+}
+
+/// The releases, and for each Service its ready pods with their image and configuration.
+fn describe(view: &View) -> String {
+    let mut text = String::from_iter(
+        canary::active(view).map(|one| format!("{} {}\n", one.commit, one.status)),
+    );
+    let mut services = BTreeMap::<_, BTreeMap<String, usize>>::new();
+    for (object, slice) in view.list::<EndpointSlice>(Some("default")) {
+        let ready = slice
+            .endpoints
+            .iter()
+            .flatten()
+            .filter(|one| agent_core::network::rules::conditions(one).0);
+        for endpoint in ready {
+            let pod = endpoint
+                .target_ref
+                .as_ref()
+                .and_then(|pod| view.get::<Pod>("default", pod.name.as_ref()?));
+            let share = Split::of(slice)
+                .filter(|split| split.contains(endpoint))
+                .map(|split| format!(" at {}%", split.weight));
+            let version = pod.and_then(|pod| version_of(view, pod)).unwrap_or_default()
+                + &share.unwrap_or_default();
+            *services
+                .entry(object.controller().map(|one| one.name.clone()).unwrap_or_default())
+                .or_default()
+                .entry(version)
+                .or_default() += 1;
+        }
+    }
+    for (service, versions) in services {
+        text += &format!(
+            "{service} → {}\n",
+            Vec::from_iter(versions.iter().map(|(version, count)| format!("{count} × {version}")))
+                .join(", ")
+        );
+    }
+    text
+}
+
+fn version_of(view: &View, pod: &Pod) -> Option<String> {
+    let (spec, set) = (pod.spec.as_ref()?, pod.metadata.owner_references.as_ref()?.first()?);
+    let assigned =
+        controllers::cluster::assign::objects_for(view, &NodeName::new(spec.node_name.as_ref()?));
+    let mut text = spec.containers.first()?.image.clone()?;
+    for key in controllers::cluster::assign::used_by(spec, "default")
+        .into_iter()
+        .filter(|key| !key.name.starts_with("kube-"))
+    {
+        let copy =
+            assigned.get(&Key::of::<ConfigMap>("default", &stable_copy_name(&set.name, &key.name)));
+        let data =
+            copy.or(assigned.get(&key)).and_then(|one| one.view::<ConfigMap>()?.data.clone());
+        text.extend(data.into_iter().flatten().map(|(name, value)| format!(" {name}={value}")));
+    }
+    Some(text)
+}
