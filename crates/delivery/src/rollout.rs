@@ -123,11 +123,40 @@ pub(crate) fn membership(view: &View, source: &str, key: &Key) -> Option<Members
     let configuration = view.object(key).map(template::configuration).unwrap_or_default();
     let lists: Vec<_> = own.into_iter().chain(configuration.iter().filter_map(active)).collect();
     let (_, newest) = lists.iter().max_by_key(|(admitted_at, _)| *admitted_at)?;
+    let unreleased =
+        configuration.iter().chain([key]).flat_map(|one| since_stable(view, source, key, one));
     Some(Membership {
         owner: newest.last()?.clone(),
-        commits: lists.iter().flat_map(|(_, commits)| commits.iter().cloned()).collect(),
+        commits: lists
+            .iter()
+            .flat_map(|(_, commits)| commits.iter())
+            .chain(unreleased)
+            .cloned()
+            .collect(),
         is_by_configuration: own.is_none() && canary::of_deployment(view, key).is_none(),
     })
+}
+
+/// For a Deployment in a release: the superseded commits that changed an object since its stable
+/// version. An abort returns to that version, so their changes must be reverted too.
+fn since_stable<'a>(
+    view: &'a View,
+    source: &str,
+    deployment: &Key,
+    key: &Key,
+) -> Vec<&'a CommitId> {
+    let status = |id: &CommitId| view.commit_of(source, id).map(|commit| &commit.status);
+    let member =
+        canary::of_deployment(view, deployment).filter(|(release, _)| release.is_unfinished());
+    let Some(stable) = member.and_then(|(_, member)| status(&member.stable_commit)) else {
+        return Vec::new();
+    };
+    let is_later = |one: &CommitStatus| {
+        one.timings.admitted_at > stable.timings.admitted_at
+            && one.rollout.as_ref().is_some_and(|r| r.state == RolloutState::Superseded)
+    };
+    let commits = view.origin_in(source, key).into_iter().flat_map(|origin| &origin.rollouts);
+    commits.filter(|id| status(id).is_some_and(is_later)).collect()
 }
 
 /// What the order of a workload depends on in its rollout.

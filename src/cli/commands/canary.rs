@@ -119,7 +119,11 @@ async fn decide(target: &Target, action: CanaryVerb, override_freeze: bool) -> R
     let path = format!("/mainstay/v1/canary?namespace={}", quoted(target.namespace.name(&client)));
     let body = serde_json::to_vec(&command).map_err(|e| Error::ours(e.to_string()))?;
     let report: CanaryReport = client.upload(&path, body, DECISION_SECONDS_MAX).await?;
-    output::print(target.common.output, &report, |one| {
-        format!("{:.7} {}\n", one.commit, one.status)
+    let weight = report.status.steps.get(report.status.step).map_or(100, |step| step.weight);
+    output::print(target.common.output, &report, |one| match action {
+        CanaryVerb::Abort => format!("{:.7} {}\n", one.commit, one.status),
+        _ => {
+            format!("{:.7} gets {weight}% of the traffic once its pods are available\n", one.commit)
+        }
     })
 }

@@ -317,6 +317,19 @@ fn each_version_keeps_its_configuration_through_a_rebuild() {
         until_versions(&both[1..]);
     });
     assert!(!get(&w, "/api/v1/namespaces/shop/secrets").to_string().contains("-stable-"));
+    // A write reads the commit's status again, with the decisions that have no reason.
+    w.ok(
+        1,
+        &[
+            "freeze",
+            "--for",
+            "1m",
+            "--reason",
+            "a test",
+            "--dir",
+            w.server_dir(1).to_str().unwrap(),
+        ],
+    );
 }
 
 #[test]

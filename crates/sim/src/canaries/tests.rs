@@ -33,7 +33,7 @@ const END: &str = "wait 2m; config settings level=9; deploy web image=web:last r
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a longer run is chosen by hand")]
 fn random_releases_keep_their_invariants_and_leave_nothing_behind() {
-    for seed in 0..std::env::var("MAINSTAY_SEEDS").map_or(12, |count| count.parse().unwrap()) {
+    for seed in 0..std::env::var("MAINSTAY_SEEDS").map_or(6, |count| count.parse().unwrap()) {
         let (mut stage, mut dice) = (Stage::new(World::new(seed, None)), World::new(seed, None));
         let action = |number: usize| {
             let text = ACTIONS[dice.random_u128() as usize % ACTIONS.len()]

@@ -611,8 +611,11 @@ pub(crate) fn limits(spec: &DeploymentSpec) -> Limits {
 fn copied_annotations(deployment: &Deployment) -> BTreeMap<String, String> {
     let all = deployment.metadata.annotations.iter().flatten();
     // The annotations about the Deployment's location in Git do not apply to its ReplicaSets, and
-    // change with every commit to its file.
-    let copied = |name: &str| !NOT_COPIED.contains(&name) && !name.starts_with("mainstay.io/");
+    // change with every commit to its file. `kubectl rollout undo` removes what is not copied.
+    let copied = |name: &str| {
+        name == canary::settings::STEPS
+            || !NOT_COPIED.contains(&name) && !name.starts_with("mainstay.io/")
+    };
     all.filter(|(n, _)| copied(n)).map(|(n, v)| (n.clone(), v.clone())).collect()
 }
 

@@ -181,7 +181,7 @@ fn leftovers<'a>(view: &'a View, release: &Release) -> impl Iterator<Item = &'a 
         )
     };
     let needed =
-        canary::active(view).filter(|other| other.name != release.name).flat_map(kept).collect();
+        canary::active(view).filter(|other| !is_over(view, other)).flat_map(kept).collect();
     let unused = (&kept(release) - &needed).into_iter().filter(|key| view.origin(key).is_none());
     unused.filter_map(|key| view.object(&key))
 }

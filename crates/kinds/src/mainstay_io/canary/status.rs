@@ -57,7 +57,8 @@ pub enum CanaryPhase {
 }
 
 /// One step of a release.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
 pub struct CanaryStep {
     /// The percentage of traffic for the new version.
     pub weight: u8,
@@ -67,7 +68,8 @@ pub struct CanaryStep {
 }
 
 /// A change in the progress of a release.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
 pub struct CanaryDecision {
     /// The time, in milliseconds since the Unix epoch.
     pub at: i64,
@@ -82,9 +84,10 @@ pub struct CanaryDecision {
 }
 
 /// What a decision does to a release.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum CanaryAction {
     /// Ends a step.
+    #[default]
     Advanced,
     /// Gives the new version all traffic.
     Promoted,
