@@ -45,6 +45,10 @@ lint_javascript() {
   rm -rf "$copy" && mkdir -p "$copy/$vendor" &&
     cp tests/javascript/{eslint.config.mjs,tsconfig.json} "$copy" &&
     cp "$tools/node_modules/uplot/dist/uPlot.d.ts" "$copy/$vendor/uplot.d.ts" || return 1
+  # The source of a bundle only re-exports packages, so it also declares the bundle's types.
+  for file in tests/javascript/bundles/*.mjs; do
+    cp "$file" "$copy/$vendor/$(basename "$file" .mjs).d.ts" || return 1
+  done
   while read -r file; do
     cp --parents "$file" "$copy" || return 1
     if grep -qxF "$file" tests/javascript/unchecked.txt; then

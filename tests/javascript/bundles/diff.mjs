@@ -1,0 +1,1 @@
+export { parsePatch, structuredPatch } from 'diff';

@@ -1,0 +1,1 @@
+export { LineCounter, isMap, isNode, isScalar, isSeq, parseDocument, stringify } from 'yaml';
