@@ -11,6 +11,7 @@ use super::{
 /// Crates that compute from values alone: no clocks, no I/O, no order that differs between
 /// replicas.
 const PURE: &[&str] = &[
+    "canary",
     "ingress-core",
     "replication-core",
     "streaming",
@@ -32,7 +33,7 @@ const PURE: &[&str] = &[
 ];
 
 /// Third-party crates that pure crates may use: they need no files, clocks or sockets.
-const VALUES: [&str; 29] = [
+const VALUES: [&str; 30] = [
     "base64",
     "bcrypt",
     "flate2",
@@ -46,6 +47,7 @@ const VALUES: [&str; 29] = [
     "memchr",
     "once_cell",
     "postcard",
+    "promql-parser",
     "regex",
     "schemars",
     "serde",

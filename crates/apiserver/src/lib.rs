@@ -77,8 +77,9 @@ pub use aggregation::{
 };
 pub use audit::{Audit, AuditLevel, AuditSettings, Deed};
 pub use backend::{
-    Backend, Check, Draft, ExtensionProxy, GitOpsBackend, HealthBackend, NodeProxy,
-    RollbackRequest, SchedulerBackend, SecretsBackend, StoreBackend, TokenBackend, WriteRequest,
+    Backend, Check, Draft, ExtensionProxy, GitOpsBackend, HealthBackend, MonitoringRequest,
+    NodeProxy, RollbackRequest, SchedulerBackend, SecretsBackend, StoreBackend, TokenBackend,
+    WriteRequest,
 };
 pub use caller::{Peer, User};
 pub use canaries::{CanaryCommand, CanaryVerb};
@@ -88,7 +89,6 @@ pub use freeze::{FreezeReport, FreezeRequest};
 pub use gate::{REQUEST_SECONDS_MAX, REQUESTS_MAX, STREAMS_MAX};
 pub use metrics::{encode, encode_only, metrics_page, metrics_router};
 pub use model::CommitFailure;
-pub use monitoring::MonitoringRequest;
 pub use request::{RequestInfo, ResourceInfo};
 pub use resources::{NO_KEY, Writes};
 pub use router::{Front, Routers, routers};

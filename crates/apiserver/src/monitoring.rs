@@ -10,25 +10,17 @@ use report::{
     graphs::{Graphs, marks},
     targets,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use state::MAIN_SOURCE;
 
 use super::{
-    Api, Failure, Peer, User, authz,
+    Api, Failure, MonitoringRequest, Peer, User, authz,
     cli_routes::{RollbackReport, reports},
     gzip,
 };
 
 /// The longest time that graphs may cover: 30 days.
 const SECONDS_MAX: u32 = 30 * 24 * 3600;
-
-/// A request to commit Prometheus, Alertmanager and Grafana.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct MonitoringRequest {
-    /// The new directory, below that of the source.
-    pub path: String,
-}
 
 pub(super) fn routes() -> Router<Api> {
     Router::new()

@@ -10,6 +10,12 @@ use k8s_openapi::api::{
 use model::{Key, Labels, Object};
 use render::Manifests;
 
+/// Whether an object is a Job, or a pod that is not restarted after it succeeds.
+pub(crate) fn runs_to_completion(object: &Object) -> bool {
+    let policy = object.view::<Pod>().and_then(|pod| pod.spec.as_ref()?.restart_policy.as_deref());
+    object.key().is::<Job>() || policy.is_some_and(|policy| policy != "Always")
+}
+
 /// The fields of a workload, besides its pod template, whose change starts or continues a rollout.
 const ROLLOUT_FIELDS: [&str; 3] = ["/spec/paused", "/spec/suspend", "/spec/updateStrategy"];
 

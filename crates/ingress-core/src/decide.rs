@@ -5,16 +5,17 @@ use std::sync::Arc;
 use kinds::{
     Access, Affinity, Canary, ClientAuthMode, ExternalAuth, IngressSettings, Network, ToHttps,
 };
-use model::fnv1a;
 
 use super::{
-    Changes, Route, Routes, Version, cors,
+    Changes, Route, Routes, Version,
+    cookies::{cookie, endpoint_mark},
+    cors,
     hosts::Match,
     login::{self, Admission, PasswordCheck},
     paths::normal_path,
     request::{CertificateState, ClientRule, Request},
     rewrite::{Rewrite, rewrite},
-    versions::{self, CANARY_MARK},
+    version_choice::{self, CANARY_MARK},
 };
 
 /// The decision about a request.
@@ -209,8 +210,11 @@ impl Routes {
         if let Some(canary) = route {
             check_canary(&canary.settings.access, &settings.access, request)?;
         }
-        let (route, is_sample) =
-            versions::choose(route.unwrap_or(found.route), settings.affinity.as_ref(), request);
+        let (route, is_sample) = version_choice::choose(
+            route.unwrap_or(found.route),
+            settings.affinity.as_ref(),
+            request,
+        );
         let endpoint = settings.affinity.as_ref().and_then(|affinity| {
             let (place, cookie) = place(affinity, route, request)?;
             headers.extend(cookie.map(|cookie| ("set-cookie", cookie)));
@@ -402,12 +406,6 @@ fn is_for_canary(route: &Route, request: &Request<'_>) -> bool {
     }
 }
 
-pub(crate) fn cookie<'a>(request: &Request<'a>, name: &str) -> Option<&'a str> {
-    let cookies = (request.header)("cookie")?.split(';');
-    let pairs = cookies.filter_map(|cookie| cookie.trim().split_once('='));
-    pairs.into_iter().find_map(|(key, value)| (key == name).then_some(value))
-}
-
 /// The position of the endpoint that the client's cookie names. Without such a cookie, a random
 /// endpoint is chosen, and the new cookie is returned too. The cookie depends only on the
 /// endpoint's address, so that it is valid on every node.
@@ -426,9 +424,4 @@ fn place(
         if matches!(route.version, Some((_, Version::Canary))) { CANARY_MARK } else { "" };
     let mark = endpoint_mark(&route.endpoints[place]) + version;
     Some((place, Some(format!("{}={mark}; {}", affinity.cookie, affinity.attributes))))
-}
-
-/// The value by which an affinity cookie names an endpoint.
-pub(crate) fn endpoint_mark(at: &std::net::SocketAddr) -> String {
-    format!("{:016x}", fnv1a(at.to_string().as_bytes()))
 }

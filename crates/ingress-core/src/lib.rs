@@ -6,6 +6,7 @@
 //! immutable: requests can use the old routes while newer ones are computed.
 
 mod backends;
+mod cookies;
 mod cors;
 mod decide;
 mod gateway;
@@ -19,6 +20,7 @@ mod route;
 #[cfg(test)]
 mod tests;
 mod tls_references;
+mod version_choice;
 mod versions;
 
 use std::{

@@ -1,22 +1,10 @@
-//! Chooses between the stable version and the canary of a Service.
+//! The routes to the stable version and the canary of a Service.
 
 use std::{net::SocketAddr, sync::Arc};
 
-use kinds::{
-    Affinity,
-    canary::{Split, Version},
-};
+use kinds::canary::{Split, Version};
 
-use crate::{
-    Request, Route,
-    decide::{cookie, endpoint_mark},
-};
-
-/// The header and the cookie with which testers choose a version.
-const SELECTOR: &str = "mainstay-canary";
-
-/// The end of an affinity cookie for a canary pod, which outlives that pod.
-pub(crate) const CANARY_MARK: &str = "-canary";
+use crate::Route;
 
 /// The canary of a Service port.
 #[derive(Debug)]
@@ -29,9 +17,9 @@ pub(crate) struct CanaryEndpoints {
 /// A route for each version of a Service.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Versions {
-    routes: [Arc<Route>; 2],
-    weight: u8,
-    tester_value: String,
+    pub(crate) routes: [Arc<Route>; 2],
+    pub(crate) weight: u8,
+    pub(crate) tester_value: String,
 }
 
 impl Versions {
@@ -60,32 +48,4 @@ impl Versions {
             tester_value,
         })
     }
-}
-
-/// The route for a request, and whether the request counts for the analysis. Those of testers do
-/// not: they are no random sample.
-pub(crate) fn choose<'a>(
-    route: &'a Arc<Route>,
-    affinity: Option<&Affinity>,
-    request: &Request<'_>,
-) -> (&'a Arc<Route>, bool) {
-    let Some(Versions { routes: [stable, canary], weight, tester_value }) =
-        route.versions.as_deref()
-    else {
-        return (route, false);
-    };
-    match (request.header)(SELECTOR).or_else(|| cookie(request, SELECTOR)) {
-        Some(value) if value == tester_value => return (canary, false),
-        value if value == Some("never") || *weight == 0 => return (stable, false),
-        _ => {}
-    }
-    let is_canary = match affinity.and_then(|affinity| cookie(request, &affinity.cookie)) {
-        // The canary of an earlier release is now the stable version.
-        Some(mark) => mark
-            .strip_suffix(CANARY_MARK)
-            .is_some_and(|mark| stable.endpoints.iter().all(|at| endpoint_mark(at) != mark)),
-        // The other choices use the remainders of this number.
-        None => (u64::from(request.random) * 100) >> 32 < u64::from(*weight),
-    };
-    (if is_canary { canary } else { stable }, true)
 }

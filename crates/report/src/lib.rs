@@ -12,6 +12,7 @@
 mod branches;
 mod burst;
 pub mod canaries;
+mod canary_samples;
 mod claims;
 mod cluster;
 mod commit_message;

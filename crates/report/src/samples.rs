@@ -135,7 +135,7 @@ fn commits(view: &View, now: Timestamp, out: &mut Vec<Sample>) {
         lag(commit, now, out);
     }
     reverts(view, out);
-    crate::canaries::samples(view, out);
+    crate::canary_samples::samples(view, out);
     crate::deployments::samples(view, out);
     out.push(Sample::new("mainstay_divergence_commits", &[], number(divergence(view))));
     let lag = super::files::unexported(view);

@@ -34,6 +34,7 @@ mod mock_host;
 mod notifications;
 mod nudge;
 mod probes;
+mod prometheus;
 mod settings;
 mod state_machine;
 mod store;

@@ -14,7 +14,7 @@ use model::{Key, NodeName};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use crate::{backend::Backend, leader_tasks::autoscale::Prometheus};
+use crate::{backend::Backend, prometheus::Prometheus};
 
 /// The namespace, name and port of the Service that `mainstay monitoring enable` commits.
 const SERVICE: (&str, &str, i32) = ("monitoring", "prometheus", 9090);

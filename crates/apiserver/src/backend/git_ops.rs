@@ -65,7 +65,7 @@ pub trait GitOpsBackend: Send + Sync {
     /// Commits Prometheus, Alertmanager and Grafana. Returns the new head of the branch.
     fn enable_monitoring(
         &self,
-        _request: crate::MonitoringRequest,
+        _request: MonitoringRequest,
         _who: Peer,
     ) -> BoxFuture<'_, Result<CommitId, Failure>> {
         std::future::ready(Err(Failure::unavailable("this server has no repository"))).boxed()
@@ -128,6 +128,14 @@ pub struct Draft {
     pub file: String,
     /// The difference, as `git diff` shows it.
     pub patch: String,
+}
+
+/// A request to commit Prometheus, Alertmanager and Grafana.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct MonitoringRequest {
+    /// The new directory, below that of the source.
+    pub path: String,
 }
 
 /// A rollback requested by a user.

@@ -16,7 +16,9 @@ use report::graphs::{Graphs, History};
 use crate::{Audit, webhooks::WebhookCaller};
 
 pub use extension_proxy::ExtensionProxy;
-pub use git_ops::{Draft, GitOpsBackend, RollbackReport, RollbackRequest, WriteRequest};
+pub use git_ops::{
+    Draft, GitOpsBackend, MonitoringRequest, RollbackReport, RollbackRequest, WriteRequest,
+};
 pub use health::{Check, HealthBackend};
 pub use node_proxy::NodeProxy;
 pub use scheduling::SchedulerBackend;

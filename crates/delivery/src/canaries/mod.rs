@@ -8,14 +8,15 @@ mod copies;
 mod request;
 pub(crate) mod resume;
 pub(crate) mod start;
+mod validation;
 
 use canary::{Action, Phase, Release};
 use kinds::{CommitHold, RolloutState};
 use model::{Key, Object, Problem, Timestamp};
 use state::{Origin, View};
 
-pub(crate) use self::request::validate;
 pub use self::request::{CanaryRequest, TRAILER};
+pub(crate) use self::validation::validate;
 use crate::{candidate::Candidate, freeze, health::health_summary, rollout};
 
 /// For the preview of a commit: the release that it would start.

@@ -21,7 +21,7 @@ use state::{DesiredObject, Origin, View};
 
 use super::{
     copies::{attached, configuration, copy, differ},
-    request::{HOW_TO_SKIP, obstacle, service_obstacle},
+    validation::{HOW_TO_SKIP, obstacle, service_obstacle},
 };
 use crate::{
     candidate::{Candidate, differs},
@@ -365,5 +365,5 @@ pub(super) fn can_defer(members: &[Member], object: &Object) -> bool {
         && !key.is::<PersistentVolumeClaim>()
         && !data_use::has_data(object)
         && !is_exclusive
-        && !crate::rollback::runs_to_completion(object)
+        && !crate::template::runs_to_completion(object)
 }

@@ -18,7 +18,6 @@ use model::{CommitId, CommitName, Key, Problem};
 use state::View;
 
 pub use self::manual::{default_target, failed_commit, of_failed, other_source, to_commit};
-pub(crate) use self::safety::runs_to_completion;
 use crate::{
     blocked::Obstacle,
     failure,

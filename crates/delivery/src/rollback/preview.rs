@@ -6,7 +6,7 @@ use model::{CommitId, Key, Object, Problem};
 use render::Manifests;
 use state::View;
 
-use super::safety::runs_to_completion;
+use crate::template::runs_to_completion;
 use crate::{
     data_use::DataVolumes,
     order, purpose,

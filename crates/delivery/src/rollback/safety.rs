@@ -12,7 +12,6 @@
 use std::collections::BTreeSet;
 
 use controller_core::stateful_set;
-use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use model::{Key, Object};
 use render::{Manifests, edit::Delta};
 use serde_json::Value;
@@ -31,6 +30,7 @@ use crate::{
     replicated::{is_replicated, is_replicated_service},
     repository::changed_objects,
     stopped, template,
+    template::runs_to_completion,
 };
 
 /// The annotation with which a workload counts as one without data while its volumes stay the same.
@@ -235,12 +235,6 @@ impl Review<'_> {
 
 fn is_hook(object: &Object) -> bool {
     runs_pods(object.key()) && kinds::order(object).hook.is_some()
-}
-
-/// Whether an object is a Job, or a pod that is not restarted after it succeeds.
-pub(crate) fn runs_to_completion(object: &Object) -> bool {
-    let policy = object.view::<Pod>().and_then(|pod| pod.spec.as_ref()?.restart_policy.as_deref());
-    object.key().is::<Job>() || policy.is_some_and(|policy| policy != "Always")
 }
 
 fn has_data(view: &View, now: &Object, next: &Object) -> bool {

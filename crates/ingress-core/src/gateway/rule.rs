@@ -19,7 +19,7 @@ use super::{
 use crate::{
     Answer, Decision, Forward, Request, Route,
     backends::{Backends, Destination},
-    cors, versions,
+    cors, version_choice,
 };
 
 /// The idle timeout for a pod if a route sets no response timeout, in seconds: one day.
@@ -186,7 +186,7 @@ impl Rule {
             let words = "the route has no valid backend Service; see the route status for details";
             return answer(500, words, headers);
         };
-        let (route, is_sample) = versions::choose(route, None, request);
+        let (route, is_sample) = version_choice::choose(route, None, request);
         Decision::Forward(Forward {
             is_sample,
             target: changes.target(&matched.path, request),

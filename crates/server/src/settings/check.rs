@@ -7,11 +7,8 @@ use serde_json::Value;
 use state::Quota;
 
 use crate::{
-    Error,
-    configuration::controllers::pool,
-    issuers::Issuers,
-    leader_tasks::{acme::Acme, autoscale::Prometheus},
-    notifications::Receiver,
+    Error, configuration::controllers::pool, issuers::Issuers, leader_tasks::acme::Acme,
+    notifications::Receiver, prometheus::Prometheus,
 };
 
 /// Rejects cluster-wide settings that would prevent a server from starting. No other host is
