@@ -2,14 +2,14 @@
 //! freeze.
 
 use kinds::{CommitState, CommitStatus, GitSource};
-use model::{CommitName, Problem};
+use model::{CommitName, Problem, ProblemReason};
 use state::View;
 
 use crate::freeze;
 
 /// Whether a problem reports an unapproved deletion.
 pub(crate) fn is_deletion(problem: &Problem) -> bool {
-    problem.message.contains(&format!("{}: yes", render::TRAILER))
+    problem.reason() == ProblemReason::UnapprovedDeletion
 }
 
 /// The result of [`approval`] for a commit; `None` if its source has not seen it.

@@ -129,7 +129,7 @@ pub(crate) fn problems(source: &str, manifests: &Manifests, now: Timestamp) -> V
         let spec = &found.object.view::<Freeze>()?.spec;
         let message = wrong(spec).filter(|_| spec.end().is_some_and(|end| end > now))?;
         let field = "spec.sources".to_owned();
-        Some(Problem { file: found.file.clone(), line: found.line, field, message })
+        Some(Problem { file: found.file.clone(), line: found.line, field, message, reason: None })
     };
     freezes.filter_map(problem).collect()
 }

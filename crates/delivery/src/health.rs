@@ -81,7 +81,7 @@ pub(crate) fn health_summary(view: &View, source: &str) -> HealthSummary {
                     failed: health.failed,
                     reason: health.reason,
                     away_since: health.unavailable_since,
-                    problem: Problem { file, line, field: String::new(), message },
+                    problem: Problem { file, line, field: String::new(), message, reason: None },
                 });
             }
         }

@@ -24,6 +24,5 @@ pub(crate) fn unknown(
         message: format!(
             "{class} does not exist, so every node serves {key} to all clients: add the class, or restrict client \
              addresses with allowlist-source-range"
-        ),
-    })
+        ), reason: None})
 }

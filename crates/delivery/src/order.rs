@@ -341,7 +341,7 @@ pub(crate) fn problems(
 
 fn problem(step: &OrderedObject, message: String) -> Problem {
     let (file, line) = (step.origin.file.clone(), step.origin.line);
-    Problem { file, line, field: "metadata.annotations".to_owned(), message }
+    Problem { file, line, field: "metadata.annotations".to_owned(), message, reason: None }
 }
 
 fn steps(

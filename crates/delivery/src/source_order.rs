@@ -116,7 +116,13 @@ pub(crate) fn is_named(manifests: &Manifests, name: &str) -> bool {
 }
 
 fn problem(found: &RenderedObject, message: String) -> Problem {
-    Problem { file: found.file.clone(), line: found.line, field: FIELD.to_owned(), message }
+    Problem {
+        file: found.file.clone(),
+        line: found.line,
+        field: FIELD.to_owned(),
+        message,
+        reason: None,
+    }
 }
 
 fn before(found: &RenderedObject) -> impl Iterator<Item = &str> {

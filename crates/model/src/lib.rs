@@ -89,7 +89,7 @@ pub use ids::{CommitId, CommitName, MAIN_SOURCE, RequestId, Revision};
 pub use key::{Collection, GroupKind, Key, KeyError, KeyParts, NodeName};
 pub use object::{Controller, Object, ObjectError};
 pub use objects::Objects;
-pub use problem::Problem;
+pub use problem::{Problem, ProblemReason};
 pub use quantity::{Quantity, QuantityError};
 pub use reading::{FieldPath, PathStep, ReadError, read, read_noting, read_slice};
 pub use seal::{Seal, SealScope, WrappedKey};

@@ -25,6 +25,48 @@ pub struct Problem {
     pub field: String,
     /// A description of the problem and how to fix it.
     pub message: String,
+    /// A machine-readable reason, for the problems that programs act on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<ProblemReason>,
+}
+
+/// A machine-readable reason for a problem. Later releases may add reasons.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+pub enum ProblemReason {
+    /// A deletion needs approval.
+    UnapprovedDeletion,
+    /// The namespace of an object does not exist.
+    NamespaceNotFound,
+    /// An update of a stored object lacks a required field.
+    FieldValueRequired,
+    /// An update sets a field that it must not set.
+    FieldValueForbidden,
+    /// An update repeats a value that must be unique.
+    FieldValueDuplicate,
+    /// An update has a value that is not one of the supported ones.
+    FieldValueNotSupported,
+    /// An update has an invalid value, or changes an immutable field.
+    FieldValueInvalid,
+    /// Any other reason.
+    #[serde(other)]
+    Other,
+}
+
+impl Problem {
+    /// The reason. Problems that earlier releases stored or sent have only their text, so these
+    /// strings must not follow later changes of the wording.
+    pub fn reason(&self) -> ProblemReason {
+        self.reason.unwrap_or_else(|| match self.message.split(':').next() {
+            Some("Required value") => ProblemReason::FieldValueRequired,
+            Some("Forbidden") => ProblemReason::FieldValueForbidden,
+            Some("Duplicate value") => ProblemReason::FieldValueDuplicate,
+            Some("Unsupported value") => ProblemReason::FieldValueNotSupported,
+            _ if self.message.contains("Prune-Approved: yes") => ProblemReason::UnapprovedDeletion,
+            _ => ProblemReason::Other,
+        })
+    }
 }
 
 impl fmt::Display for Problem {
@@ -40,5 +82,29 @@ impl fmt::Display for Problem {
             write!(f, "{}: ", self.field)?;
         }
         f.write_str(&self.message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn reason_is_read_from_the_text_only_if_none_is_stored() {
+        let reason = |value| serde_json::from_value::<Problem>(value).unwrap().reason();
+        let stored =
+            "the commit deletes all: add the trailer \"Prune-Approved: yes\" if it is meant";
+        assert_eq!(reason(json!({"message": stored})), ProblemReason::UnapprovedDeletion);
+        assert_eq!(reason(json!({"message": "Forbidden: x"})), ProblemReason::FieldValueForbidden);
+        assert_eq!(
+            reason(json!({"message": "any", "reason": "UnapprovedDeletion"})),
+            ProblemReason::UnapprovedDeletion
+        );
+        assert_eq!(
+            reason(json!({"message": stored, "reason": "OfALaterRelease"})),
+            ProblemReason::Other
+        );
     }
 }

@@ -38,16 +38,8 @@ pub struct Fault {
     pub line: u32,
     /// The error, and how to fix it.
     pub message: String,
-}
-
-/// The part of the message for a key that a map has more than once.
-const TWICE: &str = "is duplicated";
-
-impl Fault {
-    /// Whether the only error is a key that a map has more than once.
-    pub(super) fn is_twice(&self) -> bool {
-        self.message.contains(TWICE)
-    }
+    /// Whether the error is a key that a map has more than once.
+    pub is_duplicate_key: bool,
 }
 
 /// The error in a text, and its position.
@@ -57,7 +49,7 @@ pub(super) fn fault(text: &str, error: &Error) -> Fault {
     // The parser may report an error only on the next line.
     for number in [number, number.saturating_sub(1)] {
         if let Some(message) = line(number).and_then(odd_space) {
-            return Fault { line: number, message };
+            return Fault { line: number, message, is_duplicate_key: false };
         }
     }
     if line(number).is_some_and(|line| line.contains("{{")) {
@@ -65,14 +57,16 @@ pub(super) fn fault(text: &str, error: &Error) -> Fault {
             "`{{{{` starts a template expression, but templates are not rendered: commit the rendered output, \
              list the template in {IGNORE_FILE}, or quote the value"
         );
-        return Fault { line: number, message };
+        return Fault { line: number, message, is_duplicate_key: false };
     }
-    Fault { line: number, message: explain_error(error) }
+    let is_duplicate_key =
+        matches!(error.without_snippet(), Error::DuplicateMappingKey { key: Some(_), .. });
+    Fault { line: number, message: explain_error(error), is_duplicate_key }
 }
 
 fn explain_error(error: &Error) -> String {
     if let Error::DuplicateMappingKey { key: Some(key), .. } = error.without_snippet() {
-        return format!("the key {key:?} {TWICE}: remove one");
+        return format!("the key {key:?} is duplicated: remove one");
     }
     let words = error.without_snippet().to_string();
     // `line` has the position already; the parser repeats it at the end of its message.

@@ -159,7 +159,13 @@ impl ObjectPosition<'_> {
 
     fn problem(&self, field: &str, message: String) -> Problem {
         let line = self.line_of(field);
-        Problem { file: self.reader.path.to_owned(), line, field: field.to_owned(), message }
+        Problem {
+            file: self.reader.path.to_owned(),
+            line,
+            field: field.to_owned(),
+            message,
+            reason: None,
+        }
     }
 }
 
@@ -194,7 +200,7 @@ pub fn render_file(path: &str, bytes: &[u8]) -> FileResult {
         Err(_) if bytes.len() <= yaml::BYTES_MAX && foreign::is_foreign_text(path, bytes) => {
             result.foreign = true;
         }
-        Err(Fault { line, message }) => result.problems.push(problem(line, message)),
+        Err(Fault { line, message, .. }) => result.problems.push(problem(line, message)),
     }
     check_seals(&mut result);
     finish(&mut result, reader.more());
@@ -496,6 +502,7 @@ pub(super) fn check_seals(result: &mut FileResult) {
             line: found.line,
             field: format!("metadata.annotations[{}]", Seal::NAME),
             message,
+            reason: None,
         });
     }
     if !problems.is_empty() {

@@ -11,7 +11,7 @@ use k8s_openapi::{
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
 use kinds::Kinds;
-use model::{GroupKind, Key, Problem};
+use model::{GroupKind, Key, Problem, ProblemReason};
 use smol_str::SmolStr;
 
 use super::{
@@ -285,7 +285,7 @@ impl Manifests {
                     first.file, first.line
                 );
                 let field = "metadata.name".to_owned();
-                Problem { file: again.file, line: again.line, field, message }
+                Problem { file: again.file, line: again.line, field, message, reason: None }
             }));
         }
         problems.extend(made.iter().map(|(paths, keys)| undecided(paths, keys)));
@@ -323,7 +323,13 @@ impl Manifests {
                 namespace.as_str()
             );
             let field = "metadata.namespace".to_owned();
-            problems.push(Problem { file, line, field, message });
+            problems.push(Problem {
+                file,
+                line,
+                field,
+                message,
+                reason: Some(ProblemReason::NamespaceNotFound),
+            });
         }
     }
 }

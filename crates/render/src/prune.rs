@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{Key, Problem};
+use model::{Key, Problem, ProblemReason};
 
 /// The trailer in a commit's message that allows a large deletion: `Prune-Approved: yes`.
 pub const TRAILER: &str = "Prune-Approved";
@@ -69,6 +69,8 @@ pub fn prune_guard(
         ));
     }
     if let Err(ask) = approval(trailers) {
+        let reason = Some(ProblemReason::UnapprovedDeletion);
+        let refuse = |message| Err(Problem { message, reason, ..Problem::default() });
         let contents = |key: &Key| match with_data.get(key) {
             Some(contents) => Some(contents.as_str()),
             None => PRECIOUS.contains(&key.kind.kind.as_str()).then_some("all it holds"),

@@ -368,6 +368,7 @@ pub(super) fn take(
         line,
         field: field.to_owned(),
         message,
+        reason: None,
     };
     let block = first.value[BLOCK].clone();
     let positions = yaml::positions(bytes).into_iter();

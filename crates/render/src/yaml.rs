@@ -91,7 +91,7 @@ pub(super) fn read_resources(bytes: &[u8]) -> Result<(Vec<Document>, Option<Faul
 }
 
 /// The warning about a duplicate key.
-pub(super) fn duplicate_warning(file: &str, Fault { line, message }: Fault) -> Problem {
+pub(super) fn duplicate_warning(file: &str, Fault { line, message, .. }: Fault) -> Problem {
     let message = format!("{message}; the last one takes precedence");
     Problem { file: file.to_owned(), line, message, ..Problem::default() }
 }
@@ -101,7 +101,7 @@ fn read_leniently(
     mut options: Options,
 ) -> Result<(Vec<Document>, Option<Fault>), Fault> {
     match read_with(bytes, options.clone()) {
-        Err(twice) if twice.is_twice() && !Seal::is_in(bytes) => {
+        Err(twice) if twice.is_duplicate_key && !Seal::is_in(bytes) => {
             options.duplicate_keys = DuplicateKeyPolicy::LastWins;
             Ok((read_with(bytes, options)?, Some(twice)))
         }
@@ -145,7 +145,7 @@ fn parsed<T: DeserializeOwned>(bytes: &[u8], options: &Options) -> Result<Vec<T>
     }
     let message =
         "multiline quoted strings are not indented enough: indent their lines deeper than the key";
-    Err(Fault { line: 0, message: message.to_owned() })
+    Err(Fault { line: 0, message: message.to_owned(), is_duplicate_key: false })
 }
 
 fn text(bytes: &[u8]) -> Result<Cow<'_, str>, Fault> {
@@ -156,14 +156,22 @@ fn text(bytes: &[u8]) -> Result<Cow<'_, str>, Fault> {
             bytes.len(),
             super::IGNORE_FILE
         );
-        return Err(Fault { line: 0, message });
+        return Err(Fault { line: 0, message, is_duplicate_key: false });
     }
-    let fault = |e: text::TextError| Fault { line: e.line, message: e.to_string() };
+    let fault = |e: text::TextError| Fault {
+        line: e.line,
+        message: e.to_string(),
+        is_duplicate_key: false,
+    };
     let text = text::decode(bytes).map_err(fault)?;
     match text.find('\0') {
         Some(zero) => {
             let line = u32::try_from(text[..zero].matches('\n').count() + 1).unwrap_or(u32::MAX);
-            Err(Fault { line, message: "the file contains a NUL byte: remove it".to_owned() })
+            Err(Fault {
+                line,
+                message: "the file contains a NUL byte: remove it".to_owned(),
+                is_duplicate_key: false,
+            })
         }
         None => Ok(text),
     }

@@ -225,6 +225,7 @@ fn one(view: &View, desired: &DesiredObject, report: &mut PlanReport) {
                 line: origin.line,
                 field: e.field,
                 message: e.detail,
+                reason: None,
             }));
             return;
         }

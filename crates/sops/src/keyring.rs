@@ -247,6 +247,7 @@ impl Keyring {
             line,
             field: field.to_owned(),
             message,
+            reason: None,
         };
         if self.unasked {
             return Vec::new();

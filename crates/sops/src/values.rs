@@ -26,6 +26,7 @@ impl Keyring {
             line,
             field: field.to_owned(),
             message,
+            reason: None,
         };
         let text = text::decode(&values.bytes).map_err(|e| problem(e.line, "", e.to_string()))?;
         let file = read_values(&values.path, &text).map_err(|why| problem(0, "", why))?;

@@ -6,7 +6,8 @@
 //! only custom resources, which have neither, and the objects of entries before version 4.
 
 use k8s_openapi::api::{batch::v1::Job, core::v1::Namespace};
-use model::{Key, Labels, NodeName, Object, Problem, Revision, fnv1a};
+use kinds::Reason;
+use model::{Key, Labels, NodeName, Object, Problem, ProblemReason, Revision, fnv1a};
 use serde_json::{Value, json};
 
 use super::{
@@ -149,6 +150,13 @@ fn invalid(errors: &[kinds::FieldError]) -> Refusal {
     let problem = |e: &kinds::FieldError| Problem {
         field: e.field.clone(),
         message: e.detail.clone(),
+        reason: Some(match e.reason {
+            Reason::Required => ProblemReason::FieldValueRequired,
+            Reason::Forbidden => ProblemReason::FieldValueForbidden,
+            Reason::Duplicate => ProblemReason::FieldValueDuplicate,
+            Reason::NotSupported => ProblemReason::FieldValueNotSupported,
+            _ => ProblemReason::FieldValueInvalid,
+        }),
         ..Problem::default()
     };
     Refusal::Invalid { problems: errors.iter().map(problem).collect() }

@@ -122,7 +122,11 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
                 .hint("to check a chart, name its directory and pass --release-name"))
         }
         0 => Ok(()),
-        n if report.problems.iter().any(|one| one.message.contains("add a Namespace")) => {
+        n if report
+            .problems
+            .iter()
+            .any(|one| one.reason() == model::ProblemReason::NamespaceNotFound) =>
+        {
             Err(Error::no(count_of(n, "problem"))
                 .hint("if another source defines the namespace, name it with --live-namespace"))
         }

@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn problems_keep_their_lines_and_cannot_add_commands() {
         let (file, message) = ("a,b.yaml".to_owned(), "100% wrong\n::error::x".to_owned());
-        let problems = [Problem { file, line: 7, field: "spec".to_owned(), message }];
+        let problems = [Problem { file, line: 7, field: "spec".to_owned(), message, reason: None }];
         let warnings = [Problem { message: "late".to_owned(), ..Problem::default() }];
         assert_eq!(
             Annotations::Github.format(&problems, &warnings),

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use kinds::{FieldError, KindInfo, Reason};
-use model::{Key, Object, Problem, RequestId, Revision};
+use model::{Key, Object, Problem, ProblemReason, RequestId, Revision};
 use state::{Command, Entry, Op, Outcome, Refusal, State, View};
 
 use crate::{Api, Failure};
@@ -95,15 +95,14 @@ fn refused(info: &KindInfo, key: &Key, refusal: Refusal) -> Failure {
     }
 }
 
-/// A rejection by State as a field error; the message prefix determines the reason.
+/// A rejection by State as a field error.
 fn field_error(problem: Problem) -> FieldError {
-    let starts = |words: &str| problem.message.starts_with(words);
-    let reason = match () {
-        () if starts("Required value") => Reason::Required,
-        () if starts("Forbidden") => Reason::Forbidden,
-        () if starts("Duplicate value") => Reason::Duplicate,
-        () if starts("Unsupported value") => Reason::NotSupported,
-        () => Reason::Invalid,
+    let reason = match problem.reason() {
+        ProblemReason::FieldValueRequired => Reason::Required,
+        ProblemReason::FieldValueForbidden => Reason::Forbidden,
+        ProblemReason::FieldValueDuplicate => Reason::Duplicate,
+        ProblemReason::FieldValueNotSupported => Reason::NotSupported,
+        _ => Reason::Invalid,
     };
     FieldError { field: problem.field, reason, detail: problem.message }
 }

@@ -459,6 +459,7 @@ pub fn clashes(view: &View, wanted: &[DesiredObject], deletes: &[Key]) -> Vec<Pr
                 "{}: {key} will not get an address unless the cluster has an address pool",
                 refusal.message
             ),
+            reason: None,
         });
     }
     problems

@@ -155,5 +155,11 @@ fn taken_port(
 
 fn warning(desired: &DesiredObject, field: &str, message: String) -> Problem {
     let origin = &desired.origin;
-    Problem { file: origin.file.clone(), line: origin.line, field: field.to_owned(), message }
+    Problem {
+        file: origin.file.clone(),
+        line: origin.line,
+        field: field.to_owned(),
+        message,
+        reason: None,
+    }
 }

@@ -23,7 +23,13 @@ pub(crate) fn validate(view: &View, candidate: &mut Candidate) {
         candidate.wanted.iter().filter(|one| differs(view, one))
     {
         let mut add = |field, message| {
-            problems.push(Problem { file: origin.file.clone(), line: origin.line, field, message })
+            problems.push(Problem {
+                file: origin.file.clone(),
+                line: origin.line,
+                field,
+                message,
+                reason: None,
+            })
         };
         annotation_problems(view, object)
             .into_iter()

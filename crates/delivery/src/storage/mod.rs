@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use controller_core::stateful_set;
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::PersistentVolume};
-use model::{Key, Object, Problem, VOLUME_NODE};
+use model::{Key, Object, Problem, ProblemReason, VOLUME_NODE};
 use scheduler::claim_data::directory_id;
 use state::{DesiredObject, View};
 
@@ -51,7 +51,13 @@ pub(crate) fn scaled_away(
         let message = format!("{message} (whenScaled: Delete): {ask}");
         let (file, line) = (desired.origin.file.clone(), desired.origin.line);
         let field = "spec.replicas".to_owned();
-        Some(Problem { file, line, field, message })
+        Some(Problem {
+            file,
+            line,
+            field,
+            message,
+            reason: Some(ProblemReason::UnapprovedDeletion),
+        })
     };
     sets.filter_map(problem).collect()
 }

@@ -10,7 +10,7 @@ use std::{
 use git::Mirror;
 use git::{At, BlobId, Change, File, Files, Limits, Reader};
 use imbl::OrdMap;
-use model::{CommitId, Key, Problem};
+use model::{CommitId, Key, Problem, ProblemReason};
 use render::{FileResult, Ignore, Layout, Manifests, PathContent, RenderedObject};
 use smol_str::SmolStr;
 use sops::Keyring;
@@ -279,7 +279,9 @@ impl RenderedCommit {
         context: &RenderContext,
         problem: Problem,
     ) -> Problem {
-        if !(problem.field.ends_with("selector") && problem.message.contains("immutable")) {
+        if !(problem.field.ends_with("selector")
+            && problem.reason() == ProblemReason::FieldValueInvalid)
+        {
             return problem;
         }
         let is_it = |found: &RenderedObject| {

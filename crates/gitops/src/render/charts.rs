@@ -89,6 +89,7 @@ pub(crate) fn unusable_credentials(wanted: &[DesiredObject], keyring: &Keyring) 
         field: "data.url".to_owned(),
         message: "Required value: the URL of the repository, beginning with https:// or oci://"
             .to_owned(),
+        reason: None,
     };
     unusable.map(problem).collect()
 }

@@ -20,7 +20,7 @@ use crate::store::Store;
 /// stay sealed.
 pub(crate) fn read_file(path: &str, bytes: &[u8], keyring: &Keyring) -> FileResult {
     let problem = |line: u32, message: String| {
-        vec![Problem { file: path.to_owned(), line, field: String::new(), message }]
+        vec![Problem { file: path.to_owned(), line, field: String::new(), message, reason: None }]
     };
     let nothing = FileResult { path: path.to_owned(), ..FileResult::default() };
     match keyring.open_whole(bytes) {
@@ -64,7 +64,13 @@ pub(crate) fn unopened(wanted: &[DesiredObject], keyring: &Keyring) -> Vec<Probl
     let wrong = |desired: &DesiredObject| {
         let why = keyring.open(&desired.object).err()?;
         let (file, line) = (desired.origin.file.clone(), desired.origin.line);
-        Some(Problem { file, line, field: "spec".to_owned(), message: why.to_string() })
+        Some(Problem {
+            file,
+            line,
+            field: "spec".to_owned(),
+            message: why.to_string(),
+            reason: None,
+        })
     };
     wanted
         .iter()

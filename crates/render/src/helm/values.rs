@@ -23,7 +23,7 @@ pub struct Values {
 impl Values {
     /// Parses a values file. Its documents are merged.
     pub fn read(path: &str, bytes: Arc<[u8]>) -> Result<Self, Problem> {
-        let problem = |Fault { line, message }| Problem {
+        let problem = |Fault { line, message, .. }| Problem {
             file: path.to_owned(),
             line,
             message,
@@ -33,7 +33,11 @@ impl Values {
         for document in yaml::read_manifests(&bytes).map_err(problem)?.0 {
             if !document.value.is_object() {
                 let message = "values must be a map, such as `replicaCount: 2`".to_owned();
-                return Err(problem(Fault { line: document.line, message }));
+                return Err(problem(Fault {
+                    line: document.line,
+                    message,
+                    is_duplicate_key: false,
+                }));
             }
             merge(&mut value, &document.value);
         }
@@ -50,7 +54,13 @@ impl Values {
         let field = field_of(&format!("{}{pointer}", self.root));
         let positions = yaml::positions(&self.bytes);
         let line = positions.first().filter(|_| !self.path.is_empty()).map(|p| p.line_of(&field));
-        Problem { file: self.path.clone(), line: line.unwrap_or(0), field, message: String::new() }
+        Problem {
+            file: self.path.clone(),
+            line: line.unwrap_or(0),
+            field,
+            message: String::new(),
+            reason: None,
+        }
     }
 }
 

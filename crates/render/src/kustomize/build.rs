@@ -97,7 +97,7 @@ fn run(files: &mut dyn Files, folder: &str, budget: &mut Budget, traced: bool) -
     for (number, message) in references::update(&mut set, &build.tables) {
         let position = &set[number].position;
         let (file, line) = (position.source.path.clone(), position.line);
-        build.problems.push(Problem { file, line, field: String::new(), message });
+        build.problems.push(Problem { file, line, field: String::new(), message, reason: None });
     }
     build.put_vars(&mut set);
     *budget = build.budget;
@@ -107,7 +107,7 @@ fn run(files: &mut dyn Files, folder: &str, budget: &mut Budget, traced: bool) -
     for twice in set.iter().filter(|resource| !known.insert(resource.id())) {
         let (file, line) = (twice.position.source.path.clone(), twice.position.line);
         let message = format!("the rendered output contains {} twice: keep one", twice.shown());
-        build.problems.push(Problem { file, line, field: String::new(), message });
+        build.problems.push(Problem { file, line, field: String::new(), message, reason: None });
     }
     for resource in &mut set {
         generate::join_base64(&mut resource.value);
@@ -406,7 +406,11 @@ impl<'f> Build<'f> {
     /// The objects of a file.
     fn objects(&mut self, source: Arc<Source>) -> Vec<Resource> {
         let read = match foreign::is_lfs_pointer(&source.bytes) {
-            true => Err(Fault { line: 0, message: foreign::NOT_IN_GIT.to_owned() }),
+            true => Err(Fault {
+                line: 0,
+                message: foreign::NOT_IN_GIT.to_owned(),
+                is_duplicate_key: false,
+            }),
             false => yaml::read_resources(&source.bytes),
         };
         let mut documents = match read {
@@ -415,10 +419,16 @@ impl<'f> Build<'f> {
                     .extend(twice.map(|twice| yaml::duplicate_warning(&source.path, twice)));
                 documents
             }
-            Err(Fault { line, message }) => {
+            Err(Fault { line, message, .. }) => {
                 let file = source.path.clone();
                 self.incomplete = true;
-                self.problems.push(Problem { file, line, field: String::new(), message });
+                self.problems.push(Problem {
+                    file,
+                    line,
+                    field: String::new(),
+                    message,
+                    reason: None,
+                });
                 return Vec::new();
             }
         };
@@ -473,6 +483,7 @@ impl<'f> Build<'f> {
             line: position.line,
             field: missing.to_owned(),
             message: format!("Required value: objects in a kustomization must have {missing}"),
+            reason: None,
         });
     }
 

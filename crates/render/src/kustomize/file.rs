@@ -69,11 +69,17 @@ impl Kustomization {
     /// Parses a kustomization file.
     pub(super) fn read(source: Arc<Source>) -> Result<Self, Problem> {
         let at = |line: u32, message: String| {
-            Err(Problem { file: source.path.clone(), line, field: String::new(), message })
+            Err(Problem {
+                file: source.path.clone(),
+                line,
+                field: String::new(),
+                message,
+                reason: None,
+            })
         };
         let (mut documents, twice) = match yaml::read_manifests(&source.bytes) {
             Ok(documents) => documents,
-            Err(Fault { line, message }) => return at(line, message),
+            Err(Fault { line, message, .. }) => return at(line, message),
         };
         if documents.len() > 1 {
             let line = documents[1].line;
@@ -123,7 +129,7 @@ impl Kustomization {
 
     pub(super) fn problem(&self, field: &str, message: impl Into<String>) -> Problem {
         let (file, line) = (self.source.path.clone(), self.line_of(field));
-        Problem { file, line, field: field.to_owned(), message: message.into() }
+        Problem { file, line, field: field.to_owned(), message: message.into(), reason: None }
     }
 
     /// The position of a field.

@@ -144,7 +144,13 @@ pub(crate) fn render_within(
         let message =
             "this Component is ignored because no kustomization in the source references it";
         let (file, line) = (result.path.clone(), 1);
-        result.warnings.push(Problem { file, line, field: "kind".into(), message: message.into() });
+        result.warnings.push(Problem {
+            file,
+            line,
+            field: "kind".into(),
+            message: message.into(),
+            reason: None,
+        });
         return result;
     }
     complete(result, build::build(files, folder, budget))
