@@ -96,7 +96,10 @@ fn pvc_data_is_retained_until_deletion_is_approved() {
     std::fs::remove_file(w.path("work/web.json")).unwrap();
     let refused = w.push(&[], "no more");
     let note = until("the commit is judged", || w.note(&refused));
-    assert!(note.contains("deletes PersistentVolumeClaim shop/data and all it holds"), "{note}");
+    assert!(
+        note.contains("deletes PersistentVolumeClaim shop/data and all of its contents"),
+        "{note}"
+    );
     assert_eq!(second.run(&w, "web", &["cat", "/data/mark"]).1, "kept");
     w.push(&[], "no more\n\nPrune-Approved: yes");
     until("the data are in the trash", || (trash().len() == 2).then_some(()));

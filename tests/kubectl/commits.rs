@@ -313,7 +313,7 @@ fn kubectl_wait_works_for_commits_and_workloads_wait_for_dependencies() {
     assert!(wait("Ready", &second, "1").is_err());
     let path = "jsonpath={.status.conditions[?(@.type==\"Waiting\")].message}";
     let why = || world.kubectl(0, "kubectl", &["get", "deployment", "web", "-o", path]);
-    world.until("web waits", || why().is_ok_and(|why| why == "waits for Deployment default/db"));
+    world.until("web waits", || why().is_ok_and(|why| why == "waiting for Deployment default/db"));
     let sets = world.kubectl(0, "kubectl", &["get", "replicasets", "-o", "name"]).unwrap();
     assert!(sets.contains("/db-") && !sets.contains("/web-"), "{sets}");
     let third = pushed("broken.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: X}\n");

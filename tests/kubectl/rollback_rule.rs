@@ -178,7 +178,7 @@ fn blocked_rollback_is_explained_and_made_on_request() {
     let later = world.rolls_out("api.yaml", &deployment("api", 0, "api:1"));
     let (_, status) = world.run(&["status"]);
     assert_eq!(
-        status.matches("Role default/reader would get back its earlier rules").count(),
+        status.matches("Role default/reader would revert to its earlier rules").count(),
         1,
         "{status}"
     );
@@ -187,7 +187,7 @@ fn blocked_rollback_is_explained_and_made_on_request() {
 
     let (is_ok, preview) = world.run(&["rollback", "--failed", &bad[..7], "--dry-run"]);
     assert!(is_ok && preview.contains(&format!("reverts: {bad}")), "{preview}");
-    assert!(preview.contains("web.yaml:1: Role default/reader would get back"), "{preview}");
+    assert!(preview.contains("web.yaml:1: Role default/reader would revert to"), "{preview}");
     assert_eq!(world.tip(), later);
     let (is_ok, text) = world.run(&["rollback", "--failed"]);
     assert!(is_ok && text.contains("pushed; follow it"), "{text}");

@@ -118,7 +118,10 @@ fn the_preview_of_a_rollback_warns_of_its_risks() {
     world.rolls_out("db.yaml", &database(0, "db:2"));
     world.kubectl(0, "kubectl", &["rollout", "restart", "deployment/db"]).unwrap();
     let (_, preview) = world.run(&["rollback", "--dry-run"]);
-    let hint = format!("only reverts operational writes; `mainstay rollback {}`", &first[..7]);
+    let hint = format!(
+        "only reverts operational writes, such as scaling or a restart; `mainstay rollback {}`",
+        &first[..7]
+    );
     assert!(preview.contains(&hint) && !preview.contains("migrated"), "{preview}");
     let (_, preview) = world.run(&["rollback", "--dry-run", &first]);
     assert!(preview.contains("db would run an earlier image"), "{preview}");

@@ -94,11 +94,11 @@ pub(crate) fn consequences(view: &View, keys: &[Key]) -> Consequences {
         let contents: Vec<String> =
             summary(resources.copied()).into_iter().chain(summary(volumes.copied())).collect();
         if !contents.is_empty() && !key.is::<Namespace>() {
-            found.with_data.insert(key.clone(), format!("with it {}", contents.join(", and ")));
+            found.with_data.insert(key.clone(), format!("also {}", contents.join(", and ")));
         }
     }
     let sets = storage::with_data(view, keys).into_iter();
-    found.with_data.extend(sets.map(|key| (key, "all it holds".to_owned())));
+    found.with_data.extend(sets.map(|key| (key, "all of its contents".to_owned())));
     found
 }
 

@@ -40,7 +40,7 @@ pub fn hold(view: &View, object: &Object) -> Option<String> {
     let own = order(object);
     if own.hook.is_some_and(|hook| hook.phase == HookPhase::SyncFail) {
         let failed = made_by(view, object).is_some_and(|commit| has_failed(&commit.status));
-        return (!failed).then(|| "waits for the commit to fail".to_owned());
+        return (!failed).then(|| "runs only if the rollout of the commit fails".to_owned());
     }
     if own.hook.is_some() && origin.ended.is_some() {
         return Some("has already run for this commit".to_owned());
@@ -52,7 +52,7 @@ pub fn hold(view: &View, object: &Object) -> Option<String> {
     let is_awaited =
         |other: &Key| !is_current(view, other) && !canaries::lets_start(view, other, object);
     if let Some(dependency) = own.after.iter().find(|other| is_awaited(other)) {
-        return Some(format!("waits for {dependency}"));
+        return Some(format!("waiting for {dependency}"));
     }
     if phase(&own) != HookPhase::Sync {
         return None;
@@ -64,7 +64,7 @@ pub fn hold(view: &View, object: &Object) -> Option<String> {
     };
     let missing = earlier.filter(|(other, _)| is_awaited(other) && counts(other));
     let (other, wave) = missing.min_by_key(|(other, wave)| (*wave, *other))?;
-    Some(format!("waits for {other} of wave {wave}"))
+    Some(format!("waiting for {other} of wave {wave}"))
 }
 
 /// Whether a rollback took a workload out of Git while it waited for its turn. It keeps waiting
@@ -161,7 +161,7 @@ fn hold_in_phase(
         }
     }
     if let Some((phase, _, other)) = before.into_iter().min() {
-        return Some(format!("waits for the {} hook {other}", phase.as_str()));
+        return Some(format!("waiting for the {} hook {other}", phase.as_str()));
     }
     if phase(own) != HookPhase::PostSync {
         return None;
@@ -173,7 +173,7 @@ fn hold_in_phase(
             && canaries::ordering(view, other).is_some()
     };
     let mut unready = workloads(view).filter(|other| !is_current(view, other));
-    unready.find(is_awaited).map(|other| format!("waits for {other}"))
+    unready.find(is_awaited).map(|other| format!("waiting for {other}"))
 }
 
 /// The workloads of an object's chain, with their waves; `with_plain` adds the workloads without an

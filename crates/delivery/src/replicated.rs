@@ -142,7 +142,7 @@ fn unapproved(view: &View, object: &Object) -> Option<String> {
     })?;
     if has_log(view, key) {
         return Some(format!(
-            "{key} has a log, and pods that have run without it: {APPROVAL_ADVICE}, or give up \
+            "{key} has a replication log, but its pods have been running without replication: {APPROVAL_ADVICE}, or discard \
              the log with `mainstay replication delete`"
         ));
     }

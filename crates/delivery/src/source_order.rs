@@ -27,7 +27,7 @@ pub fn waits_for(view: &View, name: &str, tip: &CommitId) -> Option<String> {
         return None;
     }
     let why = spec.depends_on.iter().find_map(|other| why_not_ready(view, spec, other, tip))?;
-    Some(format!("{} waits for {why}", tip.short()))
+    Some(format!("{} is waiting for {why}", tip.short()))
 }
 
 /// Whether a source has a commit that waited for other sources or for a freeze, and need not wait

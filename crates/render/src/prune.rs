@@ -73,7 +73,7 @@ pub fn prune_guard(
         let refuse = |message| Err(Problem { message, reason, ..Problem::default() });
         let contents = |key: &Key| match with_data.get(key) {
             Some(contents) => Some(contents.as_str()),
-            None => PRECIOUS.contains(&key.kind.kind.as_str()).then_some("all it holds"),
+            None => PRECIOUS.contains(&key.kind.kind.as_str()).then_some("all of its contents"),
         };
         if let Some((key, contents)) = gone.iter().find_map(|key| Some((key, contents(key)?))) {
             return refuse(format!("the commit deletes {key} and {contents}: {ask}"));

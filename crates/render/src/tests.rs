@@ -556,13 +556,14 @@ fn prune(
 fn pruning_an_object_with_data_needs_approval() {
     let keys: Vec<Key> = keys(&["StatefulSet.apps/a/db"]).into_iter().collect();
     let guard = |with_data: &[Key]| {
-        let with_data = with_data.iter().map(|key| (key.clone(), "all it holds".into())).collect();
+        let with_data =
+            with_data.iter().map(|key| (key.clone(), "all of its contents".into())).collect();
         let gone = Deletions { keys: keys.clone(), with_data };
         prune_guard(gone, 9, 8, &[], PruneOptions::default())
     };
     assert_eq!(guard(&[]), Ok(keys.clone()));
     let refused = guard(&keys).unwrap_err().to_string();
-    assert!(refused.contains("deletes StatefulSet a/db and all it holds"), "{refused}");
+    assert!(refused.contains("deletes StatefulSet a/db and all of its contents"), "{refused}");
 }
 
 #[test]
@@ -586,7 +587,7 @@ fn pruning_a_namespace_needs_approval_and_an_empty_tree_never_prunes() {
     ];
     expect![[r#"
         Pod/a/3 ConfigMap/a/2
-        refused: the commit deletes Namespace a and all it holds: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
+        refused: the commit deletes Namespace a and all of its contents: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
         Pod/a/3 ConfigMap/a/2 Namespace//a
         refused: the commit contains no objects, but the cluster has 4: an empty tree is never used for pruning; check the branch and path, or delete the objects individually
         refused: the commit contains no objects, but the cluster has 4: an empty tree is never used for pruning; check the branch and path, or delete the objects individually"#]].assert_eq(&all.join("\n"));
@@ -606,7 +607,7 @@ fn prune_approved_trailer_accepts_common_forms_of_yes() {
         assert!(guard(answer).is_err(), "{answer}");
     }
     let refused = guard("maybe").unwrap_err().to_string();
-    expect![[r#"the commit deletes Namespace b and all it holds: the trailer says "Prune-Approved: maybe", which approves nothing; write "Prune-Approved: yes" in the commit message if the deletion is intended"#]]
+    expect![[r#"the commit deletes Namespace b and all of its contents: the trailer says "Prune-Approved: maybe", which approves nothing; write "Prune-Approved: yes" in the commit message if the deletion is intended"#]]
         .assert_eq(&refused);
 }
 

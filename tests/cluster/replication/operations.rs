@@ -52,7 +52,9 @@ fn state_is_adopted_and_survives_scaling_to_zero_and_a_restore() {
     until("the port is released", || {
         (cluster.send("GET /state", "", "").status == 200).then_some(())
     });
-    assert!(cluster.rejection(&store::deployment("kv", 2), SNAPSHOTS).contains("has a log"));
+    assert!(
+        cluster.rejection(&store::deployment("kv", 2), SNAPSHOTS).contains("has a replication log")
+    );
     cluster.mainstay("replication delete kv -n shop").unwrap();
     cluster.deploy(2, Some("discard-state=true"));
     cluster.until_equal(0);

@@ -63,7 +63,7 @@ fn a_definition_with_objects_needs_approval() {
     world.done(vec![state::Command::Write(vec![put])]);
     add_claim_of(&mut world, "Store.example.org/default/orders");
     expect![[r#"
-        the commit deletes CustomResourceDefinition stores.example.org and with it Store default/orders, and PersistentVolumeClaim default/data: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
+        the commit deletes CustomResourceDefinition stores.example.org and also Store default/orders, and PersistentVolumeClaim default/data: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
     "#]].assert_eq(&problems(&child(&world, MAIN_SOURCE, 'b', &[OTHER], &[])));
     let approved = child(&world, MAIN_SOURCE, 'b', &[OTHER], &APPROVED);
     assert_eq!((problems(&approved), approved.warnings.len()), (String::new(), 1));
@@ -87,7 +87,7 @@ fn the_owner_of_a_claim_needs_approval_and_is_retained_by_a_rollback() {
     let mut world = running(&[OTHER, SHOP]);
     add_claim_of(&mut world, "ConfigMap/default/other");
     expect![[r#"
-        the commit deletes ConfigMap default/other and with it PersistentVolumeClaim default/data: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
+        the commit deletes ConfigMap default/other and also PersistentVolumeClaim default/data: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
     "#]].assert_eq(&problems(&child(&world, MAIN_SOURCE, 'b', &[SHOP], &[])));
     let rollback = child(&world, MAIN_SOURCE, 'b', &[SHOP], &[("Via", "mainstay rollback")]);
     assert_eq!(

@@ -610,7 +610,7 @@ fn hooks_of_another_source_run_with_its_commits() {
     take(&mut world, &next);
     world.roll();
     let message = world.view().commit(&named('c')).unwrap().status.message.clone();
-    assert!(message.contains("waits for the PreSync hook Job team/migrate"), "{message}");
+    assert!(message.contains("waiting for the PreSync hook Job team/migrate"), "{message}");
     assert_eq!(world.get_commit('a').status.state, CommitState::Healthy);
     let image = |world: &World| {
         let pods = world.all::<k8s_openapi::api::core::v1::Pod>().into_iter();
@@ -668,7 +668,7 @@ fn depends_on_blocks_new_commits_but_not_the_applied_one() {
     sees(&mut world, "app", '1');
     assert_eq!(
         waits(&world, '1'),
-        "1111111 waits for source team, which has not applied a commit yet"
+        "1111111 is waiting for source team, which has not applied a commit yet"
     );
     let app = world.view().get::<GitSource>("", "app").unwrap();
     let condition = app.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
@@ -681,7 +681,7 @@ fn depends_on_blocks_new_commits_but_not_the_applied_one() {
     take(&mut world, &first);
     world.settle();
     let why = waits(&world, '1');
-    assert!(why.starts_with("1111111 waits for source team, which is not healthy: 0 of 1"));
+    assert!(why.starts_with("1111111 is waiting for source team, which is not healthy: 0 of 1"));
     world.roll();
     assert_eq!(waits(&world, '1'), "");
     assert!(source_order::is_due(world.view(), "app", world.now));

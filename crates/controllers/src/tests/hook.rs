@@ -119,7 +119,7 @@ fn pre_sync_and_post_sync_hooks_run_before_the_commit_is_healthy() {
     end(&mut world, "backup", 0);
     assert_eq!(running(&world), ["migrate"]);
     let message = world.get_commit('a').status.message.clone();
-    assert!(message.contains("waits for the PreSync hook Job default/migrate"), "{message}");
+    assert!(message.contains("waiting for the PreSync hook Job default/migrate"), "{message}");
     end(&mut world, "migrate", 0);
     assert_eq!(running(&world), ["web:1"]);
     serve(&mut world);

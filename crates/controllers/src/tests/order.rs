@@ -56,13 +56,13 @@ fn a_wave_starts_when_the_one_before_is_healthy() {
     world.commit('a', vec![wave("web", "x", "1"), wave("db", "x", "-1"), plain], None);
     world.settle();
     assert_eq!(started(&world, "x"), ["db"]);
-    assert_eq!(waits(&world, "plain").unwrap(), "waits for Deployment default/db of wave -1");
+    assert_eq!(waits(&world, "plain").unwrap(), "waiting for Deployment default/db of wave -1");
     assert_eq!(world.messages("Waiting").len(), 2);
     assert_eq!(world.full_pass(), Vec::<String>::new(), "who waits is settled");
     world.run_pods();
     world.settle();
     assert_eq!(started(&world, "x"), ["db", "plain"]);
-    assert_eq!(waits(&world, "web").unwrap(), "waits for Deployment default/plain of wave 0");
+    assert_eq!(waits(&world, "web").unwrap(), "waiting for Deployment default/plain of wave 0");
     world.roll();
     assert_eq!(started(&world, "x"), ["db", "plain", "web"]);
     assert_eq!(waits(&world, "web"), None);
@@ -131,7 +131,7 @@ fn sync_waves_apply_to_bare_pods_and_replica_sets() {
     world.settle();
     assert_eq!(started(&world, "x"), ["db"]);
     assert_eq!(world.bound().len(), 1);
-    assert_eq!(world.messages("Waiting"), ["waits for Deployment default/db of wave 0"]);
+    assert_eq!(world.messages("Waiting"), ["waiting for Deployment default/db of wave 0"]);
     world.roll();
     assert_eq!(started(&world, "x"), ["db", "set"]);
     assert_eq!(world.bound().len(), 3);
@@ -148,7 +148,7 @@ fn a_stale_status_is_not_healthy() {
     // The Deployment's controller has not run yet, so the status is that of the old version.
     let web = world.view().object(&Key::of::<Deployment>("default", "web")).unwrap();
     let why = delivery::order::hold(world.view(), web);
-    assert_eq!(why.as_deref(), Some("waits for Deployment default/db"));
+    assert_eq!(why.as_deref(), Some("waiting for Deployment default/db"));
 }
 
 #[test]

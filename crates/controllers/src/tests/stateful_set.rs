@@ -413,10 +413,10 @@ fn scale_down_commit_that_deletes_pvcs_needs_approval() {
         problems(&saying(world, MAIN_SOURCE, 'b', &files, trailers))
     };
     expect![[r#"
-        db.yaml:1: spec.replicas: the commit deletes PersistentVolumeClaim default/data-db-1, 2 more like it and all they hold (whenScaled: Delete): if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
+        db.yaml:1: spec.replicas: the commit deletes PersistentVolumeClaim default/data-db-1, 2 more PVC(s) and all of their contents (whenScaled: Delete): if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
     "#]].assert_eq(&judged(&world, with(1, "Delete"), &[]));
     expect![[r#"
-        db.yaml:1: spec.replicas: the commit deletes PersistentVolumeClaim default/data-db-3 and all it holds (whenScaled: Delete): if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
+        db.yaml:1: spec.replicas: the commit deletes PersistentVolumeClaim default/data-db-3 and all of its contents (whenScaled: Delete): if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
     "#]].assert_eq(&judged(&world, with(3, "Delete"), &[]));
     let approved = [("Prune-Approved", "yes")];
     assert_eq!(judged(&world, with(1, "Delete"), &approved), "");

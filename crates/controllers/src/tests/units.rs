@@ -471,13 +471,16 @@ fn depends_on_can_name_a_whole_source_or_a_single_unit() {
     let waits = |world: &World, name: &str, digit| {
         source_order::waits_for(world.view(), name, &id(digit)).unwrap_or_default()
     };
-    assert_eq!(waits(&world, "y", 'b'), "bbbbbbb waits for source team-b, which does not exist");
+    assert_eq!(
+        waits(&world, "y", 'b'),
+        "bbbbbbb is waiting for source team-b, which does not exist"
+    );
     filled(&mut world, 'b', &[("a", 1), ("b", 1)]);
     assert_eq!((waits(&world, "x", 'b'), waits(&world, "y", 'b')), (String::new(), String::new()));
     // Sources keep their order for each push, even if the first one's directory did not change.
     assert_eq!(
         waits(&world, "y", 'c'),
-        "ccccccc waits for source team-b, which has not fetched this commit yet"
+        "ccccccc is waiting for source team-b, which has not fetched this commit yet"
     );
     let bad = candidate(&world, "team-a", 'c', &[("bad.yaml", "kind: Nonsense\n".to_owned())]);
     refuse(&mut world, &bad);
@@ -486,7 +489,7 @@ fn depends_on_can_name_a_whole_source_or_a_single_unit() {
     assert_eq!(waits(&world, "y", 'c'), "");
     let reason = waits(&world, "x", 'c');
     assert!(
-        reason.starts_with("ccccccc waits for source team, which is not ready: team-a: "),
+        reason.starts_with("ccccccc is waiting for source team, which is not ready: team-a: "),
         "{reason}"
     );
 }

@@ -331,7 +331,7 @@ impl<'a> Planner<'a> {
             return self.start;
         };
         if self.plans.iter().any(|other| *other != plan) {
-            self.start.warnings.push(general("the Deployments have different canary steps, and follow the most cautious ones together".to_owned()));
+            self.start.warnings.push(general("the Deployments have different canary steps; all of them will use the most cautious steps".to_owned()));
         }
         let (members, deletes) = (self.release.members.clone(), self.candidate.deletes.iter());
         self.start.deferred = deletes

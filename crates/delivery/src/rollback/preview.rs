@@ -34,7 +34,8 @@ pub(super) fn of_target(
     let is_operation =
         |commit: &GitCommit| purpose::declared(&commit.trailers) == CommitPurpose::Operation;
     if !commits.is_empty() && commits.iter().all(is_operation) {
-        let mut message = "this only reverts operational writes".to_owned();
+        let mut message =
+            "this only reverts operational writes, such as scaling or a restart".to_owned();
         if let Some(earlier) = before_last_change(view, source, target) {
             let earlier = earlier.short();
             let option = crate::blocked::source_option(source);
@@ -75,7 +76,7 @@ pub(super) fn risks(view: &View, running: &Manifests, planned: &Manifests) -> Ve
         } else if key.is::<Secret>() {
             let now = running.object(&key)?.object;
             template::changes_data(&now, &next.object)
-                .then_some("would get back its earlier data")?
+                .then_some("would revert to its earlier data")?
         } else {
             data_risk(view, &running.object(&key)?.object, &next.object)?
         };

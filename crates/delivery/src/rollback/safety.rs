@@ -130,7 +130,7 @@ impl Review<'_> {
             (None, Some(_)) => Err(format!("{key} was deleted, and would be created again")),
             (Some(now), Some(next)) if runs_pods(key) => self.check_workload(&now, &next),
             (Some(now), Some(next)) => Err(format!(
-                "{key} would get back its earlier {}, and the change may have taken effect",
+                "{key} would revert to its earlier {}, but the change may have taken effect",
                 fields(&compared(&now), &compared(&next))
             )),
         }
@@ -147,14 +147,16 @@ impl Review<'_> {
             return self.check_data(now, next);
         }
         if has_data(view, now, next) {
-            return Err(format!("{key} has data, and its new version is already in use"));
+            return Err(format!(
+                "{key} has persistent data, and its new version is already in use"
+            ));
         }
         let (now, next) = (without_images(now), without_images(next));
         if now == next {
             return Ok(());
         }
         Err(format!(
-            "{key} is already rolled out, and would get back its earlier {}",
+            "{key} is already rolled out, and would revert to its earlier {}",
             fields(&now, &next)
         ))
     }
@@ -168,16 +170,20 @@ impl Review<'_> {
         };
         // Only the pods of a version with data are watched throughout the rollout.
         if !data_use::has_state(view, now) {
-            return Err(format!("{key} would return to data that it has not used since"));
+            return Err(format!(
+                "{key} would switch back to persistent data that its current version does not use"
+            ));
         }
         let used = DataUse::of(view, source, &fault.commits, live);
         if used.was_ready {
-            return Err(format!("{key} has data, and a pod of its new version was ready"));
+            return Err(format!(
+                "{key} has persistent data, and a pod of its new version was ready"
+            ));
         }
         match used.images.difference(&data_use::images(next)).next() {
-            Some(image) => {
-                Err(format!("{key} has data, and a container started with the image {image}"))
-            }
+            Some(image) => Err(format!(
+                "{key} has persistent data, and a container started with the image {image}"
+            )),
             None => Ok(()),
         }
     }
@@ -189,11 +195,11 @@ impl Review<'_> {
         let served: BTreeSet<Key> = served.into_iter().flatten().flatten().collect();
         if served.is_empty() {
             return Err(format!(
-                "{key} would change, and is not known to serve only the failed workloads"
+                "{key} would change, and may be used by more than the failed workloads"
             ));
         }
         match served.iter().find(|workload| !self.goes_back(workload)) {
-            Some(other) => Err(format!("{key} would change, and it also serves {other}")),
+            Some(other) => Err(format!("{key} would change, and it is also used by {other}")),
             None => Ok(()),
         }
     }

@@ -43,9 +43,12 @@ pub(crate) fn scaled_away(
         let claims = stateful_set::claims_scaled_away(view, live, next);
         let message = match claims.as_slice() {
             [] => return None,
-            [claim] => format!("the commit deletes {claim} and all it holds"),
+            [claim] => format!("the commit deletes {claim} and all of its contents"),
             [claim, more @ ..] => {
-                format!("the commit deletes {claim}, {} more like it and all they hold", more.len())
+                format!(
+                    "the commit deletes {claim}, {} more PVC(s) and all of their contents",
+                    more.len()
+                )
             }
         };
         let message = format!("{message} (whenScaled: Delete): {ask}");

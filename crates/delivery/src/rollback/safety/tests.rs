@@ -177,13 +177,13 @@ fn what_also_serves_a_workload_that_is_rolled_out_needs_a_person() {
         let web = app("web", &format!("web:{version}"), uses_config());
         [web, app("api", "api:1", uses_config()), config(version)]
     };
-    assert_blocked(&shared("1"), &shared("2"), "it also serves Deployment default/api");
+    assert_blocked(&shared("1"), &shared("2"), "it is also used by Deployment default/api");
     let databases =
         |name: &str| [app("a", "db:1", json!({})), app("b", "db:1", json!({})), service(name, 80)];
     assert_blocked(&databases("a"), &databases("b"), "Service default/front would change");
     let routed = |host| [app("api", "api:1", json!({})), service("api", 80), ingress(host)];
     assert_blocked(&routed("a.example.org"), &routed("b.example.org"), "Ingress default/front");
-    assert_blocked(&[config("1")], &[config("2")], "is not known to serve only the failed");
+    assert_blocked(&[config("1")], &[config("2")], "may be used by more than the failed");
 }
 
 #[test]
@@ -206,8 +206,8 @@ fn workload_has_data_if_either_version_can_write_to_a_lasting_volume() {
     let nfs = json!({"nfs": {"server": "files", "path": "/"}});
     for volume in [claim("db"), json!({"hostPath": {"path": "/srv"}}), nfs] {
         let db = |image, is_read_only| [with_volume("db", image, volume.clone(), is_read_only)];
-        assert_blocked(&db("db:1", false), &db("db:2", false), "db has data");
-        assert_blocked(&db("db:1", false), &db("db:2", true), "db has data");
+        assert_blocked(&db("db:1", false), &db("db:2", false), "db has persistent data");
+        assert_blocked(&db("db:1", false), &db("db:2", true), "db has persistent data");
         assert_allowed(&db("db:1", true), &db("db:2", true));
     }
     let cache = |image| [with_volume("cache", image, json!({"emptyDir": {}}), false)];
@@ -222,7 +222,7 @@ fn allow_downgrade_holds_only_while_the_volumes_are_the_same() {
     let allowed = json!({"metadata": {"annotations": {ALLOW_DOWNGRADE: "true"}}});
     let after = |name| [with(with_volume("db", "db:2", claim(name), false), allowed.clone())];
     assert_allowed(&before, &after("old"));
-    assert_blocked(&before, &after("new"), "db has data");
+    assert_blocked(&before, &after("new"), "db has persistent data");
 }
 
 #[test]
@@ -254,13 +254,13 @@ fn no_job_runs_and_a_hook_is_restored() {
 fn other_kinds_need_a_person() {
     let secret = |value| [object("v1", "Secret", "db", json!({"stringData": {"password": value}}))];
     let (reasons, _) = review(&secret("first"), &secret("second"));
-    let expected = "Secret default/db would get back its earlier data.password, and the change may \
+    let expected = "Secret default/db would revert to its earlier data.password, but the change may \
                     have taken effect";
     assert_eq!(reasons, [expected]);
     assert_blocked(
         &[role("*")],
         &[role("get")],
-        "Role default/reader would get back its earlier rules",
+        "Role default/reader would revert to its earlier rules",
     );
 }
 
@@ -302,7 +302,7 @@ fn pods_of_a_replicated_service_have_data() {
     let replicated = json!({"metadata": {"annotations": {"mainstay.io/replicated": "true"}}});
     let [before, after] = ["kv:1", "kv:2"]
         .map(|image| [app("kv", image, json!({})), with(service("kv", 80), replicated.clone())]);
-    assert_blocked(&before, &after, "has data, and its new version is already in use");
+    assert_blocked(&before, &after, "has persistent data, and its new version is already in use");
 
     let mut cluster = Cluster::empty();
     apply(&mut cluster, FIRST, &manifests(&after));
