@@ -102,7 +102,7 @@ pub(super) fn replaced_data(view: &View) -> impl Iterator<Item = (Key, String)> 
         let key = Key::of::<PersistentVolumeClaim>(namespace, claim);
         let volume = view.get::<PersistentVolumeClaim>(namespace, claim)?.spec.as_ref()?.volume_name.as_ref()?;
         let message = format!(
-            "started empty: the data that {deleted_by:.7} deleted is in the trash of node {node}; to \
+            "started empty: the data deleted by commit {deleted_by:.7} is in the trash of node {node}; to \
              get it back, stop its pods and run `mainstay volume undelete {claim} --namespace {namespace}`"
         );
         (!volume.ends_with(&line.folder)).then_some((key, message))

@@ -231,7 +231,9 @@ fn why_names_the_finalizers_that_hold_a_namespace() {
     cluster.run(Command::Write(vec![delete]));
     let steps = explained(&cluster, "Namespace//shop");
     assert!(
-        steps.contains("finalizer backup.example/copy: holds PersistentVolumeClaim shop/data"),
+        steps.contains(
+            "finalizer backup.example/copy: blocks the deletion of PersistentVolumeClaim shop/data"
+        ),
         "{steps}"
     );
 }

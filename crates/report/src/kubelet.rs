@@ -221,5 +221,11 @@ pub const RESOURCE: &[Metric] = &[
     of(Resource, Gauge, "node_memory_working_set_bytes", &[], "Memory in use, in bytes"),
     of(Resource, Counter, "pod_cpu_usage_seconds_total", POD, "CPU time used, in seconds"),
     of(Resource, Gauge, "pod_memory_working_set_bytes", POD, "Memory in use, in bytes"),
-    of(Resource, Gauge, "resource_scrape_error", &[], "Whether containers are missing, 0 or 1"),
+    of(
+        Resource,
+        Gauge,
+        "resource_scrape_error",
+        &[],
+        "Whether the metrics of some containers could not be collected, 0 or 1",
+    ),
 ];

@@ -708,7 +708,7 @@ pub const METRICS: &[Metric] = &[
         Gauge,
         "mainstay_canary_error_ratio",
         &["namespace", "deployment", "version"],
-        "Share of its proxied requests that failed in the current step, from 0 to 1",
+        "Share of a version's proxied requests that failed in the current step, from 0 to 1",
     ),
     of(
         State,
@@ -764,7 +764,7 @@ pub const METRICS: &[Metric] = &[
         Gauge,
         "mainstay_commit_failed",
         &["source", "commit", "purpose"],
-        "Whether the rollout of such a commit failed or the commit was reverted, 0 or 1",
+        "Whether each of the last 100 commits failed to roll out or was reverted, 0 or 1",
     ),
     of(State, Gauge, "mainstay_commit_info", &["commit"], "The applied commit, always 1"),
     of(
@@ -780,7 +780,7 @@ pub const METRICS: &[Metric] = &[
         Gauge,
         "mainstay_commit_lead_time_seconds",
         &["source", "commit", "purpose"],
-        "Time from the author date of such a commit until it was healthy, in seconds",
+        "Time from the author date of each of the last 100 commits until it was healthy, in seconds",
     ),
     of(State, Gauge, "mainstay_commit_objects", &["kind"], "Objects managed by Git, in objects"),
     of(
@@ -1004,7 +1004,7 @@ pub const METRICS: &[Metric] = &[
         Gauge,
         "mainstay_rollback_blocked",
         &["source", "commit", "object"],
-        "A failed commit whose rollback waits for a person, with the object that prevents it, always 1",
+        "A failed commit whose rollback needs a manual decision, with the object that blocks it, always 1",
     ),
     of(
         Server,
@@ -1042,7 +1042,7 @@ pub const METRICS: &[Metric] = &[
         &[],
         "Total object size at which nothing new is stored, in bytes",
     ),
-    of(State, Gauge, "mainstay_state_revision", &[], "The revision of State, in changes"),
+    of(State, Gauge, "mainstay_state_revision", &[], "Revision of the cluster state, in changes"),
     of(
         Server,
         Counter,

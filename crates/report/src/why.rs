@@ -214,7 +214,7 @@ fn finalizers(view: &View, object: &Object, steps: &mut Vec<WhyStep>) {
         .flat_map(|one| one.meta().finalizers.iter().flatten().map(move |name| (one, name)));
     for (one, name) in held.by_ref().take(HOLDERS_MAX) {
         let says = format!(
-            "holds {} until its controller removes it; check that the controller runs",
+            "blocks the deletion of {} until its controller removes the finalizer; check that the controller is running",
             one.key()
         );
         steps.push(step("finalizer", name, says));

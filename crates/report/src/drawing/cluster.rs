@@ -208,7 +208,7 @@ fn draw_commits(commits: Vec<CommitLine>, Point { x, y }: Point, canvas: &mut Ca
         canvas.dot(Point { x: x + 6, y }, 6, tone_of_commit(commit.state));
         canvas.text(Point { x: x + 24, y: y + 4 }, COLUMN - 24, &[(Font::Plain, &commit.subject)]);
         let runs = match commit.running && commit.state != CommitState::Healthy {
-            true => ", runs",
+            true => ", applied",
             false => "",
         };
         let more = format!("  {}{runs} · {}", state_word(commit.state), commit.author);

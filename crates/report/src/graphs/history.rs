@@ -144,7 +144,7 @@ impl History {
             });
             Graph { id, series: series.collect() }
         };
-        let warning = (self.ingresses.is_full || self.workloads.is_full).then(|| format!("only {SUBJECTS_MAX} workloads and Ingresses each are recorded: run `mainstay monitoring enable`"));
+        let warning = (self.ingresses.is_full || self.workloads.is_full).then(|| format!("only {SUBJECTS_MAX} workloads and as many Ingresses are recorded: to record all, run `mainstay monitoring enable`"));
         Graphs {
             source: "memory",
             warning,
