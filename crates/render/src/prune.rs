@@ -64,7 +64,7 @@ pub fn prune_guard(
     let refuse = |message: String| Err(Problem { message, ..Problem::default() });
     if wanted == 0 && !gone.iter().all(|key| is_named(key, trailers)) {
         return refuse(format!(
-            "the commit contains no objects, but the cluster has {owned}: an empty tree is never used for \
+            "the commit contains no objects, but the cluster has {owned}: a commit without manifests never triggers \
              pruning; check the branch and path, or delete the objects individually"
         ));
     }

@@ -589,8 +589,8 @@ fn pruning_a_namespace_needs_approval_and_an_empty_tree_never_prunes() {
         Pod/a/3 ConfigMap/a/2
         refused: the commit deletes Namespace a and all of its contents: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
         Pod/a/3 ConfigMap/a/2 Namespace//a
-        refused: the commit contains no objects, but the cluster has 4: an empty tree is never used for pruning; check the branch and path, or delete the objects individually
-        refused: the commit contains no objects, but the cluster has 4: an empty tree is never used for pruning; check the branch and path, or delete the objects individually"#]].assert_eq(&all.join("\n"));
+        refused: the commit contains no objects, but the cluster has 4: a commit without manifests never triggers pruning; check the branch and path, or delete the objects individually
+        refused: the commit contains no objects, but the cluster has 4: a commit without manifests never triggers pruning; check the branch and path, or delete the objects individually"#]].assert_eq(&all.join("\n"));
 }
 
 #[test]

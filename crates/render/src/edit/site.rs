@@ -91,7 +91,7 @@ impl<'a> Site<'a> {
             let values = release.layers().find(|layer| !layer.path.is_empty());
             let file = values.map_or(&release.at.file, |layer| &layer.path);
             return Err(format!(
-                "no value of release {} was found that makes this change; its values are in {file}",
+                "no value of release {} was found that controls this field; edit the values in {file}",
                 release.id
             ));
         }
