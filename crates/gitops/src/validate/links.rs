@@ -21,7 +21,9 @@ pub(crate) fn check(
         if let Some(key) = candidate.deletes.iter().find(|key| came_from(view, key, path)) {
             candidate.problems.push(link.problem(&format!("{key} would be deleted")));
         } else if link.may_hide_manifests(reader, rendered.commit())? {
-            candidate.warnings.push(link.problem("manifests behind it are not applied"));
+            candidate
+                .warnings
+                .push(link.problem("the manifests that it points to are not applied"));
         }
     }
     Ok(())

@@ -295,7 +295,7 @@ fn autoscaled(origin: &Origin, scaler: &Object, replicas: &Value) -> Problem {
 /// The problem of a write that removes the replica count from a file that leaves it unset.
 fn left_open(origin: &Origin, after: &Value) -> Problem {
     let message = format!(
-        "the manifest leaves the replica count to runtime scaling: add `replicas: {}` to the manifest to set it",
+        "the manifest does not specify a replica count: add `replicas: {}` to the manifest to set it",
         after["spec"]["replicas"]
     );
     Problem { file: origin.file.clone(), line: origin.line, message, ..Problem::default() }
