@@ -184,7 +184,7 @@ impl<'a> Exchange<'a> {
                 return Err(GitError::new(
                     ErrorCode::NotFastForward,
                     ErrorClass::Callback,
-                    "the tip moved",
+                    "the remote branch was updated during the push",
                 ));
             }
             self.talk.borrow_mut().is_sent = true;
