@@ -164,7 +164,7 @@ fn why_not(view: &View, node: &NodeName, survivor: &Survivor) -> String {
         return format!("{home} no longer exists");
     }
     match is_on(view, node, survivor) {
-        true => format!("{home} specifies a different pod or needs no more pods"),
+        true => format!("{home} specifies a different pod template or already has enough pods"),
         false => "its IP address is outside the node's pod CIDR".to_owned(),
     }
 }

@@ -177,7 +177,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
             if let Some(data) = deleted.next().filter(|_| claim_data::restored(view, key).is_none())
             {
                 let message = format!(
-                    "the PVC starts empty; to get back the data that {} deleted, stop its pods and run \
+                    "the PVC starts empty; to get back the data deleted by commit {}, stop its pods and run \
                      `mainstay volume undelete {} --namespace {}`",
                     data.deleted_by.tip.short(),
                     key.name,

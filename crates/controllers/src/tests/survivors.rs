@@ -146,7 +146,7 @@ fn surviving_pod_that_no_longer_matches_is_not_adopted() {
         vec![web(1, "x"), alone()],
         nothing,
         2,
-        "specifies a different pod or needs no more pods",
+        "specifies a different pod template or already has enough pods",
     );
     check(vec![web(4, "x")], nothing, on_a - 1, "Pod default/alone no longer exists");
     let changed = pod("alone", "2", json!({}));
