@@ -399,7 +399,7 @@ fn waiting(
 /// The message of a pod whose sandbox waits for the rules of the NetworkPolicies; else empty.
 fn policy_wait(want: &Assignment, seen: &PodState) -> String {
     let waits = seen.awaits_policies && !want.sandbox.host_network && seen.sandbox.is_none();
-    let message = "waiting for the node to program the rules of the NetworkPolicies";
+    let message = "waiting for the node to program the NetworkPolicy rules";
     if waits { message.to_owned() } else { String::new() }
 }
 

@@ -405,7 +405,7 @@ fn new_pod_waits_for_the_rules_of_the_policies_however_long_they_take() {
     let status = json!(node.reports["web"].status);
     assert_eq!(
         status["containerStatuses"][0]["state"]["waiting"]["message"],
-        "waiting for the node to program the rules of the NetworkPolicies"
+        "waiting for the node to program the NetworkPolicy rules"
     );
     node.apply(Event::Settings(Box::new(settings())));
     assert_eq!(node.rest().phase("web"), "Running");
