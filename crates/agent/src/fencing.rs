@@ -227,5 +227,7 @@ async fn testify(
         return Err((StatusCode::FORBIDDEN, "only cluster nodes are allowed to query a witness"));
     }
     let testimony = fencing.lock().fence.testify(question.roster, clock::both().uptime);
-    testimony.map(Json).ok_or((StatusCode::CONFLICT, "this node has no roster"))
+    testimony
+        .map(Json)
+        .ok_or((StatusCode::CONFLICT, "this node has not received the list of cluster nodes"))
 }

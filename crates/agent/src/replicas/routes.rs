@@ -77,9 +77,7 @@ async fn operate<T: Send + 'static, F: Future<Output = Result<T, String>> + Send
         Some(group) => {
             tokio::spawn(operation(group)).await.unwrap_or_else(|error| Err(error.to_string()))
         }
-        None => {
-            Err(format!("the node has neither a pod nor a log of Service {namespace}/{service}"))
-        }
+        None => Err(format!("this node has no pod or Raft log for Service {namespace}/{service}")),
     };
     result
         .map_err(|message| (StatusCode::UNPROCESSABLE_ENTITY, Json(json!({ "message": message }))))

@@ -51,7 +51,10 @@ where
         }
     }
     if problems.is_empty() {
-        problems.push("containers: new ones appear as fast as they are removed".to_owned());
+        problems.push(
+            "containers are being recreated during cleanup; stop the process that creates them"
+                .to_owned(),
+        );
     }
     problems
 }
