@@ -137,7 +137,7 @@ pub(crate) fn keep(
         has_new_certificate |= is_public && value == fresh[0];
         if hides_a_change(&fresh, &value) {
             kept.warnings.push(format!(
-                "{} has a random part, so it keeps its whole value although other lines have \
+                "{} is partly random, so its previous value is kept even though other lines in it have \
                  changed: rotate it with the value {ROTATE_VALUE}",
                 slot.field.describe(first)
             ));

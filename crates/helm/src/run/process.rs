@@ -191,7 +191,7 @@ async fn communicate(child: &mut Child, input: &str) -> Result<Result<String, St
         Some(1) => Ok(Err(errors)),
         // The Go runtime exits with 2 when an allocation fails.
         Some(2) => Err(format!("Helm crashed or needs more than {MEMORY_BYTES_MAX} bytes of memory: check the loops in the templates").into()),
-        _ => Err(Failure::Unavailable(format!("Helm ended with {status}"))),
+        _ => Err(Failure::Unavailable(format!("Helm terminated with {status}"))),
     }
 }
 

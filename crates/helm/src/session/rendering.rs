@@ -196,7 +196,9 @@ impl Rendering<'_, '_> {
         let is_certain = error.contains("parse error at") || problems.iter().any(is_at_plain_value);
         match problems.first() {
             Some(first) if is_confidential && self.session.mode == Mode::Preview && !is_certain => {
-                let why = format!("with placeholders for its confidential values, {first}");
+                let why = format!(
+                    "rendering failed with placeholders for its confidential values: {first}"
+                );
                 Failure::Unchecked(why).of(self.release)
             }
             _ => ReleaseFailure::Invalid(problems),
