@@ -321,7 +321,7 @@ fn refusal(answer: &Answer) -> Error {
             Some("the credentials are invalid or have expired; log in again")
         }
         StatusCode::FORBIDDEN if message.contains(" path \"/mainstay/") => Some(
-            "in your own namespace (-n), reports need the role view, and diff, plan and rollback need edit; everything else needs a ClusterRole with this path in nonResourceURLs",
+            "in your own namespace (-n), read-only commands need the `view` role, and diff, plan and rollback need `edit`; everything else needs a ClusterRole with this path in nonResourceURLs",
         ),
         _ => None,
     };

@@ -10,7 +10,7 @@ use crate::{
 /// The namespace of an object.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ObjectNamespace {
-    /// Namespace of the object, if not that of the kubeconfig's context [default: default]
+    /// Namespace of the object; overrides the kubeconfig context [default: default]
     #[arg(short, long)]
     namespace: Option<String>,
 }
@@ -67,10 +67,10 @@ impl Namespaces {
 /// A source, by its name or by its namespace.
 #[derive(clap::Args, Debug, Default)]
 pub(crate) struct SourceArgs {
-    /// Source of the commits, if not the namespace's own source [default: main]
+    /// Source to use instead of the namespace's own source [default: main]
     #[arg(long)]
     source: Option<String>,
-    /// Namespace whose source is meant; requires permissions only in that source's namespaces
+    /// Use this namespace's source; requires permissions only in that source's namespaces
     #[arg(short, long)]
     namespace: Option<String>,
 }

@@ -39,7 +39,7 @@ enum Subcommand {
         /// Skip all remaining steps
         #[arg(long)]
         full: bool,
-        /// Continue although a freeze applies
+        /// Promote even during a freeze
         #[arg(long)]
         override_freeze: bool,
         #[command(flatten)]
@@ -47,7 +47,7 @@ enum Subcommand {
     },
     /// Return all traffic to the stable version, and fail the commit
     ///
-    /// The commit is then reverted, if the rule for automatic rollbacks allows it.
+    /// The commit is then reverted, if the automatic rollback policy allows it.
     Abort {
         #[command(flatten)]
         target: Target,

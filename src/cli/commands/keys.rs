@@ -28,7 +28,7 @@ enum KeysSubcommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Stop waiting for users who have only the old CA
+    /// Retire the old CA early; kubeconfigs that depend on it stop working
     Finish {
         #[command(flatten)]
         common: Common,

@@ -17,11 +17,11 @@ pub(crate) struct Command {
 
 #[derive(clap::Subcommand, Debug)]
 enum Subcommand {
-    /// Commit their manifests, with mainstay's alerts and dashboards
+    /// Commit the monitoring manifests, with mainstay's alerts and dashboards
     ///
-    /// They run in the namespace `monitoring`. Revert the commit to remove them.
+    /// The components run in the namespace `monitoring`. Revert the commit to remove them.
     Enable {
-        /// Directory to create, relative to that of the source
+        /// Directory to create, relative to the source's path
         #[arg(long, default_value = "monitoring")]
         path: String,
         #[command(flatten)]

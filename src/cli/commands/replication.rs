@@ -31,7 +31,7 @@ pub(crate) struct Command {
 enum Subcommand {
     /// Show the Raft members and the replicas
     Status {
-        /// Name of the Service. By default, those of all namespaces are shown
+        /// Name of the Service. Defaults to all replicated Services in all namespaces
         service: Option<String>,
         #[command(flatten)]
         namespace: ObjectNamespace,
@@ -70,7 +70,7 @@ enum Subcommand {
         #[arg(long, value_name = "KEY_FILE")]
         age_key: Option<PathBuf>,
     },
-    /// Continue from the log of one node after the quorum is lost for good
+    /// Recover from one node's Raft log after quorum is permanently lost
     ///
     /// Writes that only the other nodes have are lost. Make sure that those nodes are off.
     Recover {
@@ -80,7 +80,7 @@ enum Subcommand {
         #[arg(long)]
         node: String,
     },
-    /// Give up the state of a Service that is no longer replicated
+    /// Discard the state of a Service that is no longer replicated
     ///
     /// The nodes keep the log under another name, and a new Service of this name starts empty.
     Delete {
@@ -140,7 +140,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
         Subcommand::Skip { target, sequence } => {
             let Group { client, members } = target.group().await?;
             client.open(Method::POST, &format!("{}/skip/{sequence}", path(&members[0]))).await?;
-            format!("skipped request {sequence}; delete the pods to end their restart delay")
+            format!("skipped request {sequence}; delete the pods to skip their restart back-off")
         }
         Subcommand::Backup { target, to, recipients } => {
             let Group { client, members } = target.group().await?;
@@ -178,13 +178,16 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
                 Error::yours(format!("node {node} has no log of this Service")).hint(STATUS_HINT)
             })?;
             client.open(Method::POST, &format!("{}/recover", path(member))).await?;
-            format!("the Service continues from the log of node {node}")
+            format!("recovered the Service from the log of node {node}")
         }
         Subcommand::Delete { target } => {
             let Group { client, members } = target.group().await?;
             if let Some(away) = members.iter().find(|one| is_unreachable(one)) {
-                return Err(Error::no(format!("node {} has a log and is unreachable", away.node))
-                    .hint("start it, or delete the Node if it is lost"));
+                return Err(Error::no(format!(
+                    "node {} has a Raft log for this Service but is unreachable",
+                    away.node
+                ))
+                .hint("start it, or delete the Node if it is lost"));
             }
             for member in &members {
                 client.open(Method::DELETE, &path(member)).await?;

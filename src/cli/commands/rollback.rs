@@ -16,8 +16,8 @@ use crate::{
 pub(crate) struct Command {
     /// Commit to roll back to. Defaults to the last commit whose rollout succeeded
     revision: Option<String>,
-    /// Revert only the commits at fault for a failed rollout whose automatic rollback was blocked:
-    /// that of the given commit, or the latest one
+    /// Revert only the commits that caused a failed rollout, if automatic rollback was blocked.
+    /// Applies to the given commit, or by default to the latest failed rollout
     #[arg(long)]
     failed: bool,
     #[command(flatten)]

@@ -221,7 +221,7 @@ pub(crate) fn history(lines: &[CommitLine]) -> String {
 pub(crate) fn why(steps: &[WhyStep]) -> String {
     let row = |step: &WhyStep| vec![step.what.clone(), step.name.clone(), step.says.clone()];
     let rows: Vec<_> = steps.iter().map(row).collect();
-    table(&["WHAT", "NAME", "SAYS"], &rows)
+    table(&["WHAT", "NAME", "MESSAGE"], &rows)
 }
 
 pub(crate) fn events(lines: &[EventLine]) -> String {
