@@ -44,7 +44,7 @@ impl ClientError {
             Self::BodyTooLarge => {
                 (413, format!("the body exceeds the limit of {BODY_BYTES_MAX} bytes"))
             }
-            Self::BodyIncomplete => (408, "the body did not arrive completely".into()),
+            Self::BodyIncomplete => (408, "the request body is incomplete".into()),
             Self::KeyReused => (
                 422,
                 "the Idempotency-Key was used for another request or with other credentials".into(),
@@ -53,7 +53,7 @@ impl ClientError {
             Self::LogFull => (
                 507,
                 format!(
-                    "the log has reached {LOG_BYTES_MAX} bytes: the Service needs a working snapshot path"
+                    "the Raft log is full ({LOG_BYTES_MAX} bytes): the Service needs a working snapshot path"
                 ),
             ),
             Self::DiskFull => (507, "the disk of the Raft leader is full".into()),
@@ -66,9 +66,10 @@ impl ClientError {
             Self::Uncertain => {
                 (503, format!("the quorum was lost, and the request may still be applied: {RETRY}"))
             }
-            Self::Unanswered(n) => {
-                (504, format!("request {n} is ordered, but no replica has responded yet: {RETRY}"))
-            }
+            Self::Unanswered(n) => (
+                504,
+                format!("request {n} is committed, but no replica has responded yet: {RETRY}"),
+            ),
             Self::Forgotten(n) => (
                 409,
                 format!(

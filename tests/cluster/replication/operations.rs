@@ -75,7 +75,7 @@ fn diverged_replica_is_rebuilt_and_a_crashing_request_is_skipped() {
         cluster.send_to(&format!("{}:8080", odd.ip), "POST /keys/n", "", "").unwrap().body,
         "1"
     );
-    assert!(why("Diverged: its response to request 1").contains(odd.host()));
+    assert!(why("Diverged: the pod's response to request 1").contains(odd.host()));
     assert!(look::events(&cluster.w).contains("ReplicaDiverged"));
     let metrics =
         cluster.w.as_admin(1, &[], &format!("/api/v1/nodes/{}/proxy/metrics", cluster.w.host(1))).1;
@@ -186,7 +186,7 @@ fn state_is_kept_from_a_version_that_rejects_the_replay() {
     cluster.push(&broken, SNAPSHOTS);
     let why = || cluster.mainstay("why service/kv -n shop").ok();
     until("the new pod is blocked", || {
-        why().filter(|text| text.contains("responds 404 to request 1"))
+        why().filter(|text| text.contains("returned 404 for request 1"))
     });
     assert_eq!(cluster.increment(), "2");
 }

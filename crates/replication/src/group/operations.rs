@@ -23,7 +23,7 @@ impl Group {
         match member.propose(Command::Skip(sequence)).await.map_err(|error| error.describe().1)? {
             Outcome::Done => Ok(()),
             _ => Err(format!(
-                "request {sequence} is not stuck: only one that has crashed replicas three times, and that none has answered, can be skipped"
+                "request {sequence} is not stuck: a request can be skipped only if it has crashed replicas three times and no replica has responded to it"
             )),
         }
     }
@@ -48,8 +48,8 @@ impl Group {
     pub async fn restore(&self, backup: &[u8]) -> Result<(), String> {
         let parts = backup.strip_prefix(BACKUP_HEADER).and_then(|rest| rest.split_first_chunk());
         let parts = parts.filter(|(sum, journal)| **sum == digest(&[journal]).to_be_bytes());
-        let (_, journal) =
-            parts.ok_or("the file is damaged, or not from `mainstay replication backup`")?;
+        let (_, journal) = parts
+            .ok_or("the file is corrupt or was not created by `mainstay replication backup`")?;
         decode::<Journal>(journal)?;
         let _changing = self.changing.lock().await;
         self.replace(journal).await
@@ -81,7 +81,7 @@ impl Group {
     /// Reads the log to its end, including requests that may not be committed.
     async fn salvage(&self) -> Result<Journal, String> {
         let none =
-            || format!("node {} has no data of this Service: choose another", self.node.name);
+            || format!("node {} has no data for this Service: choose another node", self.node.name);
         let config = config(self.storage.log(self.log().ok_or_else(none)?), &self.node.name);
         self.stop_member().await;
         let machine =

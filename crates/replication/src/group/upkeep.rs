@@ -139,7 +139,7 @@ impl Group {
                 Err("the node has left the Raft group".into())
             }
             _ => Err(format!(
-                "waits for a quorum of the Raft group: `mainstay replication status {}` shows its nodes",
+                "waiting for a quorum of the Raft group: `mainstay replication status {}` shows its nodes",
                 self.arguments()
             )
             .into()),
@@ -190,7 +190,7 @@ impl Group {
         let shown = directory.display().to_string();
         Member::start(directory, &self.node.name, group, peers).await.map_err(|error| match error {
             raft::Error::Damaged { what, .. } | raft::Error::Key { what, .. } => {
-                format!("{what}: if the other nodes have a quorum, delete {shown}, and this node joins them again").into()
+                format!("{what}: if the other nodes have a quorum, delete {shown} so that this node rejoins them").into()
             }
             error => error.into(),
         })

@@ -152,7 +152,7 @@ impl<'a> Feed<'a> {
             Some(any) => {
                 next_step(&self.member.journal.borrow(), settings, self.facts(), self.position, any)
             }
-            None => Step::Blocked("waits for the nodes of the other pods".to_owned()),
+            None => Step::Blocked("waiting for the other pods' nodes to respond".to_owned()),
         }
     }
 
@@ -204,8 +204,8 @@ impl<'a> Feed<'a> {
     /// Stops a replica that rejects an acknowledged write: its snapshot would lose that for good.
     async fn await_approval(&mut self, sequence: Sequence, status: u16) {
         let why = format!(
-            "it responds {status} to request {sequence}, which had succeeded: deploy a version that \
-             accepts it, or set replication.mainstay.io/discard-state to \"true\" to lose it"
+            "the pod returned {status} for request {sequence}, which succeeded earlier: deploy a version that \
+             accepts it, or set replication.mainstay.io/discard-state to \"true\" to discard that write"
         );
         while !self.group.desired().settings.discards_state {
             if self.member.stopped.is_cancelled() {
@@ -255,7 +255,7 @@ impl<'a> Feed<'a> {
     }
 
     async fn restore(&mut self, path: &str, snapshot: &Snapshot) -> Result<(), Restart> {
-        self.state.show(false, Phase::CatchingUp, "restores the snapshot");
+        self.state.show(false, Phase::CatchingUp, "restoring the snapshot");
         self.target = self.target.max(Some(snapshot.sequence));
         self.run.begun.store(snapshot.sequence, Ordering::Release);
         let failed =
@@ -333,7 +333,7 @@ impl<'a> Feed<'a> {
             self.state.count_divergence();
             self.group.node.host.warn(&self.pod, "ReplicaDiverged", &describe(*found));
         }
-        match delivery::rebuild(self.facts(), "it has diverged") {
+        match delivery::rebuild(self.facts(), "the replica has diverged") {
             Step::Rebuild(why) if self.is_outvoted() && settings.rebuilds_diverged => {
                 Err(Restart { why: why.to_owned(), erases: true })
             }
@@ -354,9 +354,7 @@ impl<'a> Feed<'a> {
             {
                 false
             }
-            (Some(_), _) => {
-                self.state.show(false, Phase::CatchingUp, "applies the earlier requests")
-            }
+            (Some(_), _) => self.state.show(false, Phase::CatchingUp, "replaying earlier requests"),
             (None, Some(found)) => self.state.show(true, Phase::Diverged, &describe(found)),
             (None, None) => self.state.show(true, Phase::InSync, ""),
         };
@@ -374,7 +372,7 @@ async fn join(
         state.show(
             false,
             Phase::Waiting,
-            problem.as_deref().unwrap_or("waits for the application to listen"),
+            problem.as_deref().unwrap_or("waiting for the application to listen"),
         );
         if let Some(member) = group.member().filter(|_| problem.is_none())
             && application.is_listening().await
@@ -416,6 +414,6 @@ fn describe(Divergence { sequence, is_outvoted }: Divergence) -> String {
         "another replica, and there is no majority"
     };
     format!(
-        "its response to request {sequence} differs from that of {others}: the application is not deterministic"
+        "the pod's response to request {sequence} differs from that of {others}: the application is not deterministic"
     )
 }

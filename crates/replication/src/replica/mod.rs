@@ -159,7 +159,7 @@ impl Replica {
 
     async fn wait_until_ready(&self) -> (Arc<dyn PodNetwork>, u16) {
         let (mut containers, mut unfit) = (self.containers.subscribe(), self.unfit.subscribe());
-        self.state.show(false, Phase::Waiting, "waits for its containers to be ready");
+        self.state.show(false, Phase::Waiting, "waiting for the containers to be ready");
         loop {
             let (are_ready, why_unfit) =
                 (containers.borrow_and_update().are_ready, unfit.borrow_and_update().clone());
@@ -174,7 +174,9 @@ impl Replica {
                 (Ok(Some(network)), Some(port), None) if are_ready => {
                     return (network.clone(), port);
                 }
-                _ => self.state.show(false, Phase::Waiting, "waits for its containers to be ready"),
+                _ => {
+                    self.state.show(false, Phase::Waiting, "waiting for the containers to be ready")
+                }
             };
             tokio::select! {
                 _ = containers.changed() => {}
