@@ -67,7 +67,7 @@ pub fn next_step(
         return match position {
             Position::Unreplicated | Position::Modified if can_snapshot => Step::Adopt,
             _ if has_unreplicated && can_snapshot => {
-                Step::Blocked("waits for the first snapshot of a running pod".into())
+                Step::Blocked("waiting for the first snapshot of a running pod".into())
             }
             _ if has_unreplicated && !settings.discards_state => unapproved(),
             _ => Step::Open,
@@ -80,15 +80,15 @@ pub fn next_step(
         }
         Position::Unreplicated | Position::Modified if !settings.discards_state => unapproved(),
         Position::Unreplicated | Position::Modified => {
-            rebuild(pod, "it has run without replication")
+            rebuild(pod, "the pod has run without replication")
         }
         Position::Unknown if settings.sequence_path.is_some() => Step::Ask,
-        Position::Unknown => rebuild(pod, "it is not known which requests it has applied"),
+        Position::Unknown => rebuild(pod, "the pod's last applied request is unknown"),
         Position::At(place) if journal.is_truncated(place) => {
             snapshot.unwrap_or_else(lacks_snapshot_path)
         }
         Position::At(place) if !journal.has_place(place) => {
-            rebuild(pod, "it reports a request that the log does not have")
+            rebuild(pod, "the pod reports a request that is not in the Raft log")
         }
         Position::At(place) => match journal.after(place) {
             Some(entry) if journal.is_skipped(entry.sequence) => Step::Pass(entry.sequence),
@@ -102,7 +102,7 @@ pub fn next_step(
 pub fn rebuild(pod: Pod<'_>, why: &'static str) -> Step {
     match pod.is_persistent {
         true => Step::Blocked(format!(
-            "{why}, and its volume is never erased: delete its PVC and then the pod"
+            "{why}, and its volume is not erased automatically: delete its PVC and then the pod"
         )),
         false => Step::Rebuild(why),
     }

@@ -45,10 +45,10 @@ pub fn next_action(
         _ if !has_pods => Action::Wait(String::new()),
         _ => match (others().next(), &topology.awaited) {
             (_, Some(other)) => Action::Wait(format!(
-                "waits for node {other} of the previous cluster, which may have the log: delete the Node if it is lost"
+                "waiting for node {other} of the previous cluster, which may have the log: delete the Node if it is lost"
             )),
             (Some((other, _)), _) if own.is_none() || other.as_str() < node => {
-                Action::Wait(format!("waits for node {other} to create the Raft group"))
+                Action::Wait(format!("waiting for node {other} to create the Raft group"))
             }
             (None, _) if own.is_some() && topology.holdings.get(node) == own.as_ref() => {
                 Action::Create
