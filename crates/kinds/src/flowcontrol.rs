@@ -262,7 +262,7 @@ impl Kind for PriorityLevelConfiguration {
                     "" => check.required("spec.type", ""),
                     other => check.not_supported("spec.type", other, &["Exempt", "Limited"]),
                 }
-                let text = "must be nil if the type is another";
+                let text = "must be nil if the type does not match";
                 if spec.exempt.is_some() {
                     check.forbidden("spec.exempt", text);
                 }

@@ -65,7 +65,7 @@ impl Kind for Freeze {
             check.invalid("spec.until", &spec.until, why);
         }
         if spec.reason.trim().is_empty() {
-            check.required("spec.reason", "shown to the authors of blocked commits");
+            check.required("spec.reason", "explain the freeze to the authors of blocked commits");
         }
         for (at, path) in spec.paths.iter().enumerate() {
             if path.starts_with('/') || path.split('/').any(|part| part == "..") {

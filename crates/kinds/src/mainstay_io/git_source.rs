@@ -157,7 +157,7 @@ impl VerifySpec {
     /// The error in the settings for this reference, if any.
     pub fn problem(&self, reference: &GitReference) -> Option<&'static str> {
         let lacks_tag = self.mode == VerifyMode::Tag && reference.tag.is_none();
-        lacks_tag.then_some("may be tag only when reference.tag is set")
+        lacks_tag.then_some("may be 'tag' only when reference.tag is set")
     }
 }
 
@@ -288,7 +288,10 @@ impl Kind for GitSource {
             }
         }
         if spec.helm.is_some() && spec.is_by_unit() {
-            check.forbidden("spec.helm", "a chart has no units: remove spec.atomic");
+            check.forbidden(
+                "spec.helm",
+                "a Helm chart cannot be split into units: remove spec.atomic",
+            );
         }
         let wrong = |deadline: &PathDeadline| deadline.problem();
         if let Some(why) = spec.deadlines.iter().find_map(wrong) {

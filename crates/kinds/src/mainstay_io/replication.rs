@@ -26,7 +26,7 @@ pub const PROXY_PORT: u16 = 15_101;
 
 /// What to do about pods that have run without replication.
 pub const APPROVAL_ADVICE: &str = "set the annotation replication.mainstay.io/discard-state to \"true\" on the \
-     Service to restart them without their present state";
+     Service to restart them and discard their current state";
 
 const SETTINGS: &str = "discard-state, on-divergence, read-paths, reads, response, sequence-path, snapshot-path, write-paths";
 
@@ -82,7 +82,7 @@ impl Replication {
                 "snapshot-path" if value.trim() == "/" => check.invalid(
                     &field,
                     value,
-                    "must not be the root, because clients cannot use this path",
+                    "must not be /, because the path is blocked for clients",
                 ),
                 "snapshot-path" => all.snapshot_path = Some(path(&field, value, check)),
                 "sequence-path" => all.sequence_path = Some(path(&field, value, check)),
@@ -101,12 +101,12 @@ impl Replication {
         is_own_claim: impl Fn(&str) -> bool,
     ) -> Result<u16, String> {
         if pod.host_network == Some(true) {
-            return Err(
-                "requests to the host's network cannot be ordered: remove hostNetwork".into()
-            );
+            return Err("pods on the host network cannot be replicated: remove hostNetwork".into());
         }
         if target_port(service, pod) == Some(PROXY_PORT) {
-            return Err(format!("port {PROXY_PORT} is reserved for the agent: listen on another"));
+            return Err(format!(
+                "port {PROXY_PORT} is reserved for the agent: use a different port"
+            ));
         }
         for volume in persistent_volumes(pod) {
             let (name, claim) = (&volume.name, volume.persistent_volume_claim.as_ref());
@@ -117,7 +117,7 @@ impl Replication {
             }
             if self.sequence_path.is_none() {
                 return Err(format!(
-                    "volume {name} persists, so the application must report what it has applied: set the annotation \
+                    "volume {name} is persistent, so the application must report its last applied request: set the annotation \
                      {PREFIX}sequence-path on the Service, or use an emptyDir"
                 ));
             }
@@ -205,7 +205,7 @@ pub(crate) fn validate(service: &Service, check: &mut Check) {
     {
         check.forbidden(
             "spec.ports",
-            "a replicated Service has exactly one TCP port: put the others into a second Service",
+            "a replicated Service must have exactly one TCP port: move the others to a second Service",
         );
     }
 }
