@@ -292,7 +292,7 @@ impl Rotations {
             )),
             (KeysRequest::Finish, Some(record)) => {
                 let rotation = Rotation { keep_until: clock::now(), ..record.rotation };
-                let what = "stopped waiting for users who only have the old CA";
+                let what = "ended the grace period of the old CA";
                 Ok((record.at(rotation, &keys.token_key), what.to_owned()))
             }
             (KeysRequest::Finish, None) => Err(conflict(

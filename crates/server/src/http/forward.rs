@@ -95,7 +95,7 @@ async fn propose(
     check(peer.as_ref())?;
     // An entry of a newer release would stop this server, and every other server of its release.
     let read = Entry::read(&entry);
-    read.map_err(|e| refusal(&ProposeError::Refused(format!("an entry was {e}"))))?;
+    read.map_err(|e| refusal(&ProposeError::Refused(format!("the forwarded entry was {e}"))))?;
     let outcomes = store.propose_entry(entry.to_vec()).await.map_err(|e| refusal(&e))?;
     Ok(Json(outcomes).into_response())
 }

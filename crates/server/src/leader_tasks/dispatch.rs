@@ -103,7 +103,7 @@ pub(crate) enum Error {
     #[error("report")]
     Propose(#[from] ProposeError),
     /// State rejected the node.
-    #[error("the agent's hello was rejected")]
+    #[error("the agent's handshake was rejected")]
     Hello(#[source] Refusal),
     /// The agent sent nothing for too long.
     #[error("no message received for {IDLE_TIMEOUT_SECONDS} s")]
@@ -210,7 +210,7 @@ impl Dispatch {
         }
         let hello = with_idle_timeout(read_frame::<ToServer>(&mut reader)).await?;
         let Some(ToServer::Hello(hello)) = hello else {
-            return Err(Error::Protocol("the first message was not a hello".into()));
+            return Err(Error::Protocol("the agent's first message was not a handshake".into()));
         };
         let peer = check_identity(&hello, peer)?;
         let node = hello.node.clone();
@@ -285,7 +285,10 @@ impl Dispatch {
             {
                 let has_survivors = matches!(message, ToServer::Survivors(_));
                 if has_survivors && !std::mem::take(&mut needs_survivor_report) {
-                    return Err(Error::Protocol("unsolicited survivors report".into()));
+                    return Err(Error::Protocol(
+                        "the agent sent an unrequested report of pods from a previous cluster"
+                            .into(),
+                    ));
                 }
                 self.record_message(node, message, &answers).await?;
             }
