@@ -230,7 +230,7 @@ impl<M: StateMachine> RaftNode<M> {
                     Ok(index) => return Ok(index),
                     // The leader may have failed or lost leadership: find the current leader.
                     Err(error) => {
-                        tracing::debug!(%error, leader = leader.id, "no read index");
+                        tracing::debug!(%error, leader = leader.id, "cannot get the read index from the leader");
                         peer = None;
                     }
                 }
@@ -280,7 +280,7 @@ impl<M: StateMachine> RaftNode<M> {
             let theirs: Vec<Digest> = match answer {
                 Ok(theirs) => theirs,
                 Err(error) => {
-                    tracing::debug!(%error, peer = peer.id, "digests not compared");
+                    tracing::debug!(%error, peer = peer.id, "cannot compare state digests with the peer");
                     continue;
                 }
             };
