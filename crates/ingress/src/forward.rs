@@ -95,7 +95,7 @@ struct Failure(StatusCode, &'static str);
 const NO_HOST: Failure = Failure(StatusCode::BAD_REQUEST, "the request has no valid host");
 const BAD_PATH: Failure = Failure(StatusCode::BAD_REQUEST, "the path is invalid");
 const ALIVE: Failure = Failure(StatusCode::OK, "");
-const NO_TUNNELS: Failure = Failure(StatusCode::METHOD_NOT_ALLOWED, "this is not a forward proxy");
+const NO_TUNNELS: Failure = Failure(StatusCode::METHOD_NOT_ALLOWED, "CONNECT is not supported");
 const TOO_LARGE: Failure = Failure(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large");
 const NO_ENDPOINT: Failure =
     Failure(StatusCode::SERVICE_UNAVAILABLE, "no pod is ready; try again later");
