@@ -114,7 +114,10 @@ impl Fencing {
         if let Some(at) = at
             && self.pods.heard(at).await.is_err()
         {
-            tracing::error!(event = "the driver of pods has ended");
+            tracing::error!(
+                event = "the driver of pods has ended",
+                "the pod worker loop has exited; restart the agent unless it is stopping"
+            );
         }
     }
 

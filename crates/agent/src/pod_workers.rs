@@ -226,7 +226,10 @@ impl<E: ContainerEngine> Driver<E> {
         let earlier = std::mem::replace(&mut self.clocks, clock::both());
         let step = self.clocks.step_since(earlier);
         if let Some(ClockStep { from, to }) = step {
-            tracing::warn!(event = "the clock was set", %from, %to);
+            tracing::warn!(
+                event = "the clock was set", %from, %to,
+                "the system clock jumped; check time synchronization on this node"
+            );
         }
         for event in step.map(Event::ClockSet).into_iter().chain([event]) {
             let effects = self.pods.apply(event, self.clocks.now);
@@ -392,7 +395,10 @@ async fn perform<E: ContainerEngine>(runtime: PodRuntime<E>, effect: Effect) -> 
         Effect::Credential { want, need } => {
             let result = runtime.credential(&want, &need).await;
             if let Err(why) = &result {
-                tracing::info!(event = "no credential", pod = %want.key, %why);
+                tracing::info!(
+                    event = "no credential", pod = %want.key, %why,
+                    "cannot obtain a credential that the pod needs"
+                );
             }
             plain(Event::Credential { uid: want.uid.clone(), need, result })
         }

@@ -309,17 +309,27 @@ impl Agent {
         let mut health = self.health();
         self.shutting_down.send_replace(true);
         for wave in shutdown::waves(&pods, groups) {
-            tracing::info!(event = "pods end for the shutdown", pods = wave.pods.len());
+            tracing::info!(
+                event = "pods end for the shutdown",
+                pods = wave.pods.len(),
+                "terminating pods for graceful node shutdown"
+            );
             for uid in &wave.pods {
                 if self.pods.evict(uid.clone(), wave.eviction()).await.is_err() {
-                    tracing::error!(event = "the driver of pods has ended");
+                    tracing::error!(
+                        event = "the driver of pods has ended",
+                        "the pod worker loop has exited; restart the agent unless it is stopping"
+                    );
                 }
             }
             let ended =
                 |health: &Health| !health.running.iter().any(|one| wave.pods.contains(&one.uid));
             let all = tokio::time::timeout(wave.grace + KILL_TIME, health.wait_for(ended)).await;
             if all.is_err() {
-                tracing::warn!(event = "some pods did not end in time");
+                tracing::warn!(
+                    event = "some pods did not end in time",
+                    "some pods did not terminate within the grace period; continuing the shutdown"
+                );
             }
         }
         tokio::time::sleep(LAST_REPORTS).await;

@@ -26,7 +26,13 @@ impl StaticPodFiles {
     pub(crate) fn read(&mut self) -> Vec<Object> {
         let (pods, problems) = read(&self.directory, &self.node);
         if problems != self.problems {
-            problems.iter().for_each(|problem| tracing::warn!(event = "static pod", problem));
+            problems.iter().for_each(|problem| {
+                tracing::warn!(
+                    event = "static pod",
+                    problem,
+                    "cannot load a static pod manifest; fix the reported problem"
+                )
+            });
             self.problems = problems;
         }
         pods

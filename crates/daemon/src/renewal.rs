@@ -56,7 +56,11 @@ fn trust_roots(keys: &KeyFiles, roots: &str, agent: &Agent) -> Result<(), Error>
     }
     keys.write_ca_certificate(roots)?;
     agent.reload_keys()?;
-    tracing::info!(event = "CAs accepted", hashes = pki::root_hashes(roots).join(" "));
+    tracing::info!(
+        event = "CAs accepted",
+        hashes = pki::root_hashes(roots).join(" "),
+        "updated the trusted certificate authorities"
+    );
     Ok(())
 }
 

@@ -226,7 +226,10 @@ impl Mirror {
             (Reference::Branch(_), Some(name)) => {
                 // This fetch does not need the setting, so a stale lock must not stop it.
                 if let Err(error) = remember_branch(repo, &name) {
-                    tracing::warn!(event = "branch not recorded in the mirror", %error);
+                    tracing::warn!(
+                        event = "branch not recorded in the mirror", %error,
+                        "cannot save the branch name in the local Git mirror; fetching anyway"
+                    );
                 }
                 bring(repo, exchange, &name)?
             }

@@ -79,7 +79,10 @@ impl SourceSync {
                 let mut known = self.render_cache.lock().unwrap_or_else(PoisonError::into_inner);
                 known.iter_mut().for_each(|known| known.admitted(&commit));
             }
-            Verdict::Held => tracing::info!(event = "commit held", source, %commit, ?hold),
+            Verdict::Held => tracing::info!(
+                event = "commit held", source, %commit, ?hold,
+                "the commit is on hold and is not applied yet"
+            ),
             Verdict::Refused => tracing::info!(event = "commit refused", source, %commit, problems),
         }
         Ok(verdict)

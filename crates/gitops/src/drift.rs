@@ -17,7 +17,10 @@ impl SourceSync {
     /// Restores lost objects.
     pub(crate) async fn restore(&self, lost: &BTreeSet<Key>) {
         if let Err(error) = self.try_restore(lost).await {
-            tracing::warn!(event = "not put back", objects = lost.len(), %error);
+            tracing::warn!(
+                event = "not put back", objects = lost.len(), %error,
+                "cannot recreate deleted objects that Git declares; they are still missing"
+            );
         }
     }
 

@@ -80,7 +80,10 @@ where
     loop {
         match import().await {
             Err(Error::Refused(refusal @ Refusal::HeadMoved { .. })) if attempts < ATTEMPTS_MAX => {
-                tracing::info!(event = "commit read again", why = %refusal);
+                tracing::info!(
+                    event = "commit read again", why = %refusal,
+                    "the applied commit changed during the sync; retrying"
+                );
                 attempts += 1;
             }
             ended => return ended,

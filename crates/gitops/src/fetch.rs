@@ -59,7 +59,12 @@ impl SourceSync {
     pub(crate) fn renew_watch(&self, watch: &mut Option<Watch>, reference: Option<&str>) {
         let Some(path) = self.mirror.remote().local_path() else { return };
         if watch.as_ref().is_none_or(Watch::is_stale) {
-            let failed = |error: &_| tracing::warn!(event = "no watch, polling only", %error);
+            let failed = |error: &_| {
+                tracing::warn!(
+                    event = "no watch, polling only", %error,
+                    "cannot watch the local Git repository; falling back to polling"
+                )
+            };
             *watch = Watch::start(&path, reference).inspect_err(failed).ok();
         }
     }
@@ -83,18 +88,31 @@ impl SourceSync {
         let context = self.render_context(&view);
         let tidy = move || {
             if let Err(error) = context.charts.prune(context.cluster()) {
-                tracing::warn!(event = "charts not pruned", source = context.source, %error);
+                tracing::warn!(
+                    event = "charts not pruned", source = context.source, %error,
+                    "cannot remove unused Helm charts from the cache; they still use disk space"
+                );
             }
             context.bases.tidy(&view)?;
             mirror.tidy(&keep)
         };
         match tokio::task::spawn_blocking(tidy).await {
             Ok(Ok(false)) => {}
-            Ok(Ok(true)) => tracing::info!(event = "mirror packed", source = self.name),
+            Ok(Ok(true)) => tracing::info!(
+                event = "mirror packed",
+                source = self.name,
+                "repacked the local Git mirror"
+            ),
             Ok(Err(error)) => {
-                tracing::warn!(event = "mirror not packed", source = self.name, %error);
+                tracing::warn!(
+                    event = "mirror not packed", source = self.name, %error,
+                    "cannot repack the local Git mirror; it may use more disk space"
+                );
             }
-            Err(error) => tracing::warn!(event = "mirror not packed", source = self.name, %error),
+            Err(error) => tracing::warn!(
+                event = "mirror not packed", source = self.name, %error,
+                "cannot repack the local Git mirror; it may use more disk space"
+            ),
         }
     }
 }

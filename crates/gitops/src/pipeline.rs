@@ -55,7 +55,12 @@ impl SourceSync {
         let (source, relation) = (&self.name, fetched.relation);
         match leader::tip(&view, source, &self.spec, &fetched.tip, clock::now()) {
             Tip::Known => {}
-            Tip::Waits(why) => tracing::info!(event = "commit waits", source, why),
+            Tip::Waits(why) => tracing::info!(
+                event = "commit waits",
+                source,
+                why,
+                "the sync of the latest commit is postponed"
+            ),
             Tip::New => {
                 tracing::info!(event = "commit seen", source, commit = %fetched.tip, ?relation);
                 self.apply_commit(&fetched.tip).await?;
@@ -93,7 +98,12 @@ impl SourceSync {
         let mirror = self.mirror.clone();
         let (before, records) = tokio::task::spawn_blocking(move || recalled(&mirror)).await??;
         let (services, nodes) = before.counts();
-        tracing::info!(event = "cluster recalled", services, nodes);
+        tracing::info!(
+            event = "cluster recalled",
+            services,
+            nodes,
+            "read the service and node records of the previous cluster from Git"
+        );
         self.restore_releases(records).await?;
         Ok(Some(before))
     }

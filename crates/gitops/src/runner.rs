@@ -117,7 +117,10 @@ impl SourceRunner {
                 pusher = Pusher::new(&top.name);
             } else if let Some((name, push)) = pusher.next(&view, clock::now()) {
                 if let Err(error) = self.push_once(&name, &push).await {
-                    tracing::warn!(event = "push not recorded", source = name, %error);
+                    tracing::warn!(
+                        event = "push not recorded", source = name, %error,
+                        "cannot record the result of a Git push; will retry"
+                    );
                 }
                 pusher.tried(&name, &push, clock::now());
                 continue;
@@ -159,7 +162,10 @@ impl SourceRunner {
 
     async fn sync(&self, poller: &mut SourcePoller, work: PollWork) {
         if let Err(error) = self.top().reseal_releases().await {
-            tracing::warn!(event = "releases not resealed", source = self.top().name, %error);
+            tracing::warn!(
+                event = "releases not resealed", source = self.top().name, %error,
+                "cannot re-encrypt Helm release records; will retry at the next sync"
+            );
         }
         let result = match (self, work) {
             (Self::Units(units), PollWork::Resync) => {

@@ -190,7 +190,10 @@ impl Sources {
             if !wanted.contains_key(&name)
                 && let Err(error) = self.remove(&name)
             {
-                tracing::warn!(event = "mirror not removed", source = name, %error);
+                tracing::warn!(
+                    event = "mirror not removed", source = name, %error,
+                    "cannot delete the Git mirror of a removed source; it still uses disk space"
+                );
             }
         }
         for (name, wanted) in wanted {
@@ -217,7 +220,12 @@ impl Sources {
                 Some(running.spawn(async move { importer.run(stop).await }).id())
             }
             Err(why) => {
-                tracing::warn!(event = "source not followed", source = name, why);
+                tracing::warn!(
+                    event = "source not followed",
+                    source = name,
+                    why,
+                    "cannot start syncing the Git source; check its spec and credentials"
+                );
                 None
             }
         };

@@ -174,7 +174,10 @@ impl UnitSync {
             None => self.sync_locked().await.map(drop),
         };
         if let Err(error) = &ended {
-            tracing::warn!(event = "units not looked at", source = self.top.name, %error);
+            tracing::warn!(
+                event = "units not looked at", source = self.top.name, %error,
+                "cannot sync the units of the Git source; will retry"
+            );
         }
         ended.is_ok()
     }
@@ -188,7 +191,12 @@ impl UnitSync {
         match leader::tip(&view, name, &self.top.spec, tip, clock::now()) {
             leader::Tip::Known => return Ok(()),
             leader::Tip::Waits(why) => {
-                tracing::info!(event = "commit waits", source = name, why);
+                tracing::info!(
+                    event = "commit waits",
+                    source = name,
+                    why,
+                    "the sync of the latest commit is postponed"
+                );
                 return Ok(());
             }
             leader::Tip::New => {}
@@ -212,7 +220,10 @@ impl UnitSync {
                 }
                 UnitsWork::Sync { unit, taken } => {
                     if let Err(error) = self.sync_unit(&unit, tip, &taken).await {
-                        tracing::warn!(event = "unit not judged", source = unit.name, %error);
+                        tracing::warn!(
+                            event = "unit not judged", source = unit.name, %error,
+                            "cannot validate and apply the commit for this unit; will retry"
+                        );
                         round.failed();
                         failed = Some(error);
                     }

@@ -81,7 +81,7 @@ impl Listener {
     pub(super) async fn run(self, tell: impl Fn(PortState)) {
         let Some(listener) = self.bind(&tell).await else { return };
         let at = listener.local_addr().unwrap_or(self.at);
-        tracing::info!(event = "ingress answers", %at);
+        tracing::info!(event = "ingress answers", %at, "the ingress is listening");
         if self.number == HTTPS {
             self.forwarder.set_https_port(at.port());
         }

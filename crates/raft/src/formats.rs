@@ -100,7 +100,12 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
         let Some(inner) = inner.upgrade() else { return };
         inner.has_older_member.store(answers.has_older(ids(), M::FORMAT), Ordering::Relaxed);
         if inner.format.swap(format, Ordering::Relaxed) != format {
-            tracing::info!(event = "log format", format, newest = M::FORMAT);
+            tracing::info!(
+                event = "log format",
+                format,
+                newest = M::FORMAT,
+                "the Raft log format version in use has changed"
+            );
         }
         drop(inner);
         // The members or the leader have changed, or a member may now run a different release.

@@ -54,7 +54,11 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
             Err(error) => (text_of(&error), EVERY),
         };
         if found != problem && !found.is_empty() {
-            tracing::error!(event = "keys of the log", error = found);
+            tracing::error!(
+                event = "keys of the log",
+                error = found,
+                "cannot finish rotating the encryption key of the Raft log; will retry"
+            );
         }
         problem = found;
         drop(node);

@@ -179,7 +179,10 @@ impl Manager {
             && !pod.is_terminating()
             && let Err(error) = releasing.await
         {
-            tracing::warn!(event = "replica not released", pod = %pod.key(), %error);
+            tracing::warn!(
+                event = "replica not released", pod = %pod.key(), %error,
+                "cannot stop intercepting traffic to a former replica; it may be unreachable"
+            );
         }
         false
     }

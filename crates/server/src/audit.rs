@@ -30,7 +30,7 @@ pub(super) fn record(
 ) -> Extension<Deed> {
     let from = from.map(|Extension(ConnectInfo(from))| from.ip().to_canonical().to_string());
     let from = from.unwrap_or_default();
-    tracing::info!(event = "trust", what, from);
+    tracing::info!(event = "trust", what, from, "cluster membership or credentials changed");
     let event = event(&store.view(), reason, node, &what);
     let store = store.clone();
     // The caller need not wait: a server that was removed cannot write the Event any more.

@@ -163,7 +163,11 @@ impl Components {
             Ok(Some(ranges)) => loops.spawn(ipv6::run(store.clone(), ranges, stop.clone())),
             Ok(None) => {}
             // The cluster keeps the ranges that it has.
-            Err(why) => tracing::warn!(event = "settings not used", why),
+            Err(why) => tracing::warn!(
+                event = "settings not used",
+                why,
+                "invalid network settings; the cluster keeps its current address ranges"
+            ),
         }
         if config.advertise.is_some() {
             let announce = members::announce_address(store.clone(), address);

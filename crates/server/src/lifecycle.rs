@@ -135,11 +135,18 @@ impl Server {
         self.stop.cancel();
         let ended = self.loops.join_all();
         if tokio::time::timeout(Duration::from_secs(STOP_SECONDS_MAX), ended).await.is_err() {
-            tracing::warn!(event = "loops did not end", seconds = STOP_SECONDS_MAX);
+            tracing::warn!(
+                event = "loops did not end",
+                seconds = STOP_SECONDS_MAX,
+                "background tasks did not stop in time; aborting them"
+            );
             self.loops.abort_all();
         }
         if let Err(error) = self.store.node().shutdown().await {
-            tracing::warn!(event = "log not closed", %error);
+            tracing::warn!(
+                event = "log not closed", %error,
+                "cannot close the Raft log cleanly; continuing the shutdown"
+            );
         }
     }
 
@@ -147,9 +154,19 @@ impl Server {
         let limit = Duration::from_secs(HAND_OVER_SECONDS_MAX);
         match tokio::time::timeout(limit, self.store.node().step_down()).await {
             Ok(Ok(None)) => {}
-            Ok(Ok(Some(to))) => tracing::info!(event = "lead handed over", to),
-            Ok(Err(error)) => tracing::warn!(event = "lead not handed over", %error),
-            Err(_) => tracing::warn!(event = "lead not handed over in time"),
+            Ok(Ok(Some(to))) => tracing::info!(
+                event = "lead handed over",
+                to,
+                "transferred leadership to another server"
+            ),
+            Ok(Err(error)) => tracing::warn!(
+                event = "lead not handed over", %error,
+                "cannot transfer leadership; the remaining servers must elect a leader"
+            ),
+            Err(_) => tracing::warn!(
+                event = "lead not handed over in time",
+                "the leadership transfer timed out; the remaining servers must elect a leader"
+            ),
         }
     }
 }
@@ -170,7 +187,10 @@ async fn set_up(store: &Store, config: &ServerConfig, setup: Option<Setup>) -> R
     }
     // The entries of the log are visible once the log has a leader.
     if let Err(error) = store.barrier().await {
-        tracing::warn!(event = "cluster not set up yet", %error);
+        tracing::warn!(
+            event = "cluster not set up yet", %error,
+            "cannot initialize the cluster without a Raft leader; check earlier errors"
+        );
         return setup.map_or(Ok(()), |_| Err(raft::ProposeError::Uncertain.into()));
     }
     if store.view().config().is_some() {
@@ -202,6 +222,9 @@ fn local(listener: &TcpListener, address: SocketAddr) -> Result<SocketAddr, Erro
 async fn plain(listener: TcpListener, router: axum::Router, stop: CancellationToken) {
     let served = axum::serve(listener, router).with_graceful_shutdown(stop.cancelled_owned());
     if let Err(error) = served.await {
-        tracing::warn!(event = "metrics listener ended", %error);
+        tracing::warn!(
+            event = "metrics listener ended", %error,
+            "the metrics listener exited; restart the process to serve metrics again"
+        );
     }
 }

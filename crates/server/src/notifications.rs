@@ -183,18 +183,31 @@ impl Receiver {
         match sent {
             Ok(()) => stats.done.fetch_add(1, Ordering::Relaxed),
             Err(Failure::Never(why)) => {
-                tracing::warn!(event = "notice given up", receiver, why);
+                tracing::warn!(
+                    event = "notice given up",
+                    receiver,
+                    why,
+                    "dropped a notification that cannot be delivered; check the receiver"
+                );
                 stats.dropped.fetch_add(1, Ordering::Relaxed)
             }
             Err(Failure::Later(why)) => {
-                tracing::warn!(event = "notice not taken", receiver, why);
+                tracing::warn!(
+                    event = "notice not taken",
+                    receiver,
+                    why,
+                    "cannot deliver a notification; will retry"
+                );
                 stats.failed.fetch_add(1, Ordering::Relaxed);
                 return false;
             }
         };
         let done = store.propose(vec![Command::Done(id)]).await;
         if let Err(error) = &done {
-            tracing::warn!(event = "notice not recorded", %error);
+            tracing::warn!(
+                event = "notice not recorded", %error,
+                "cannot mark a notification as done; it may be sent again"
+            );
         }
         done.is_ok()
     }

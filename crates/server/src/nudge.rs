@@ -84,7 +84,10 @@ impl SyncTrigger {
         let leader = self.store.roles().borrow().leader.clone();
         let Some(leader) = leader.filter(|_| !self.store.is_leader()) else { return };
         if let Err(error) = request_sync(self.store.tls(), &leader, news).await {
-            tracing::warn!(event = "leader not told to look", leader = leader.id, %error);
+            tracing::warn!(
+                event = "leader not told to look", leader = leader.id, %error,
+                "cannot ask the leader to sync; changes are picked up at the next poll"
+            );
         }
     }
 

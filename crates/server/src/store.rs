@@ -125,7 +125,10 @@ impl Store {
                     entry.into_iter().rev().for_each(|command| entries.push_front(vec![command]));
                 }
                 Err(error @ (ProposeError::NoRoom(_) | ProposeError::TooLarge { .. })) => {
-                    tracing::warn!(event = "command not proposed", %error);
+                    tracing::warn!(
+                        event = "command not proposed", %error,
+                        "rejected a write that is too large or exceeds the storage capacity"
+                    );
                     outcomes.push(Outcome::Refused(Refusal::Exhausted(error.to_string())));
                 }
                 Err(error) => return Err(error),

@@ -41,7 +41,10 @@ impl<E: ContainerEngine> Images<E> {
 
     fn forget(&self, reference: &str) {
         if let Err(error) = self.runtime.pulled().forget(reference) {
-            tracing::warn!(event = "pulled images not noted", %error);
+            tracing::warn!(
+                event = "pulled images not noted", %error,
+                "cannot update the list of pulled images; check the data directory"
+            );
         }
     }
 }

@@ -175,7 +175,10 @@ impl<E: ContainerEngine> EvictionManager<E> {
             changed
         });
         if self.pods.disk_is_full(is_full).await.is_err() {
-            tracing::error!(event = "the driver of pods has ended");
+            tracing::error!(
+                event = "the driver of pods has ended",
+                "the pod worker loop has exited; restart the agent unless it is stopping"
+            );
         }
         self.supplies.send_replace(supplies.clone());
         (supplies, shortage)
@@ -194,7 +197,10 @@ impl<E: ContainerEngine> EvictionManager<E> {
         let images = match self.images.list().await {
             Ok(images) => images,
             Err(error) => {
-                tracing::warn!(event = "images not listed", %error);
+                tracing::warn!(
+                    event = "images not listed", %error,
+                    "cannot list images; skipping this round of image garbage collection"
+                );
                 return false;
             }
         };
@@ -209,7 +215,10 @@ impl<E: ContainerEngine> EvictionManager<E> {
                 }
                 // Another container uses the image.
                 Err(error) => {
-                    tracing::info!(event = "image stays", image = image.reference, %error);
+                    tracing::info!(
+                        event = "image stays", image = image.reference, %error,
+                        "image garbage collection could not remove an image; it may be in use"
+                    );
                 }
             }
         }
@@ -246,7 +255,11 @@ impl<E: ContainerEngine> EvictionManager<E> {
         let all = uses.iter().map(|(pod, used)| (*pod, used));
         let Some(first) = eviction::first_to_leave(all, shortage.of) else {
             let of = shortage.of.name();
-            return tracing::warn!(event = "no pod may leave, though the node runs out", of);
+            return tracing::warn!(
+                event = "no pod may leave, though the node runs out",
+                of,
+                "the node is under resource pressure but no pod can be evicted; free resources"
+            );
         };
         if let Some((pod, used)) = uses.iter().find(|(pod, _)| std::ptr::eq(*pod, first)) {
             self.evict(pod, eviction::eviction(pod, used, shortage)).await;
@@ -256,7 +269,10 @@ impl<E: ContainerEngine> EvictionManager<E> {
     async fn evict(&self, pod: &Pod, eviction: Eviction) {
         let uid = pod.metadata.uid.clone().unwrap_or_default();
         if self.pods.evict(uid, eviction).await.is_err() {
-            tracing::error!(event = "the driver of pods has ended");
+            tracing::error!(
+                event = "the driver of pods has ended",
+                "the pod worker loop has exited; restart the agent unless it is stopping"
+            );
         }
     }
 }

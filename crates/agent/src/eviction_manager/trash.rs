@@ -69,7 +69,10 @@ fn erase(folders: &ClaimDirectories, retention: Retention, lacks_space: bool) ->
 
 fn log_failure(result: io::Result<()>) {
     if let Err(error) = result {
-        tracing::warn!(event = "trash not emptied", %error);
+        tracing::warn!(
+            event = "trash not emptied", %error,
+            "cannot erase deleted volumes from the trash; they still use disk space"
+        );
     }
 }
 

@@ -94,7 +94,10 @@ fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
 
 fn logged<T>(result: io::Result<T>, path: &Path) -> Option<T> {
     let log = |error: &io::Error| {
-        tracing::warn!(event = "a file of the fence cannot be used", ?path, %error);
+        tracing::warn!(
+            event = "a file of the fence cannot be used", ?path, %error,
+            "cannot read or write a node fencing state file; check the data directory"
+        );
     };
     result.inspect_err(log).ok()
 }

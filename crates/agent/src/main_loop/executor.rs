@@ -54,7 +54,10 @@ impl Executor {
             Effect::Save { only_services: true } => self.saver.services_changed(desired),
             Effect::Save { only_services: false } => self.saver.changed(),
             Effect::RejectUpdate(error) => {
-                tracing::error!(event = "older generation refused", %error);
+                tracing::error!(
+                    event = "older generation refused", %error,
+                    "rejected an outdated update from the server; keeping the current state"
+                );
             }
             Effect::SyncVolumes(objects) => {
                 self.volumes.follow(&objects).await;
@@ -94,7 +97,11 @@ impl Executor {
     /// Never waits, because the session may be waiting for the main loop.
     fn send(&self, report: ToServer) -> Option<Event> {
         if let ToServer::Survivors(pods) = &report {
-            tracing::info!(event = "survivors", pods = pods.len());
+            tracing::info!(
+                event = "survivors",
+                pods = pods.len(),
+                "reporting the existing pods on this node to the server for adoption"
+            );
         }
         let error = self.reports.try_send(report).err()?;
         Some(Event::SendFailed(Box::new(error.into_inner())))
@@ -104,11 +111,16 @@ impl Executor {
         let network = self.network.pod_network(ranges);
         match self.pods.runtime().join_pods_to(network).await {
             Ok(changes) => {
-                changes.iter().for_each(|change| tracing::info!(event = "network", change));
+                changes.iter().for_each(|change| {
+                    tracing::info!(event = "network", change, "updated the pod network")
+                });
                 self.network.attach(ranges).await
             }
             Err(error) => {
-                tracing::warn!(event = "network not made", %error);
+                tracing::warn!(
+                    event = "network not made", %error,
+                    "cannot create the pod network; new pods may not start until it exists"
+                );
                 Event::NetworkFailed
             }
         }
@@ -117,6 +129,9 @@ impl Executor {
 
 fn log_end(result: Result<(), DriverEnd>) {
     if result.is_err() {
-        tracing::error!(event = "the driver of pods has ended");
+        tracing::error!(
+            event = "the driver of pods has ended",
+            "the pod worker loop has exited; restart the agent unless it is stopping"
+        );
     }
 }

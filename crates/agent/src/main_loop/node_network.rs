@@ -72,10 +72,13 @@ impl NodeNetwork {
         tokio::select! {
             report = wait_for(proxy, |report| proxy_status(report) != *known) => {
                 for change in &report.changes {
-                    tracing::info!(event = "network", change);
+                    tracing::info!(event = "network", change, "updated the node network");
                 }
                 for problem in &report.problems {
-                    tracing::warn!(event = "network", problem);
+                    tracing::warn!(
+                        event = "network", problem,
+                        "cannot fully configure the node network; Service traffic may be affected"
+                    );
                 }
                 Event::Proxy { status: proxy_status(&report), repaired: report.repaired }
             }

@@ -222,6 +222,9 @@ async fn answer(listener: tokio::net::TcpListener, latest: watch::Receiver<Arc<H
         std::future::ready((status, [(CONTENT_TYPE, "application/json")], body).into_response())
     };
     if let Err(error) = axum::serve(listener, Router::new().fallback(reply)).await {
-        tracing::warn!(event = "health check ended", %error);
+        tracing::warn!(
+            event = "health check ended", %error,
+            "a load balancer health check listener exited; checks on its port will fail"
+        );
     }
 }

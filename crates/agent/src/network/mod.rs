@@ -119,7 +119,11 @@ pub(crate) async fn ensure_bridge(netns: &Netns, want: &Network) -> Result<Vec<S
         changes.push(text);
     }
     if let Some(problem) = open_firewalld(netns, &want.bridge).await {
-        tracing::warn!(event = "network", problem);
+        tracing::warn!(
+            event = "network",
+            problem,
+            "cannot configure firewalld for the pod bridge; pod traffic may be blocked"
+        );
     }
     Ok(changes)
 }

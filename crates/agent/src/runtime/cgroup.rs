@@ -117,7 +117,10 @@ async fn remove_slice(slice: &str) {
         if let Err(error) =
             run(&Netns::own(), "systemctl", &[subcommand, slice], "", DEADLINE).await
         {
-            tracing::warn!(event = "slice of a pod not removed", slice, %error);
+            tracing::warn!(
+                event = "slice of a pod not removed", slice, %error,
+                "cannot remove the systemd slice of a pod; its cgroup may remain"
+            );
         }
     }
 }

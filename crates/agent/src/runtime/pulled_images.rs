@@ -28,7 +28,10 @@ impl PulledImages {
         let names = match std::fs::read(&file) {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
                 let file = file.display();
-                tracing::warn!(event = "pulled images not known", %file, %error);
+                tracing::warn!(
+                    event = "pulled images not known", %file, %error,
+                    "the list of pulled images is corrupt; those images are not garbage collected"
+                );
                 BTreeMap::new()
             }),
             Err(_) => BTreeMap::new(),
@@ -56,7 +59,10 @@ impl PulledImages {
         let names = [(before.is_none()).then(|| reference.to_owned()), older];
         for name in names.into_iter().flatten() {
             if let Err(error) = self.add(&name, clock::now()) {
-                tracing::warn!(event = "pulled image not noted, so it stays", name, %error);
+                tracing::warn!(
+                    event = "pulled image not noted, so it stays", name, %error,
+                    "cannot record a pulled image; it may never be garbage collected"
+                );
             }
         }
     }

@@ -96,7 +96,10 @@ impl PodVolumes {
             names.into_iter().map(size).collect()
         });
         sizes.await.unwrap_or_else(|error| {
-            tracing::warn!(event = "volumes not measured", %error);
+            tracing::warn!(
+                event = "volumes not measured", %error,
+                "cannot measure volume disk usage; usage data is missing for this round"
+            );
             BTreeMap::new()
         })
     }

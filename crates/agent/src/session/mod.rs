@@ -80,7 +80,10 @@ pub async fn run(
             Ok(_) => pause = PAUSE.0,
             Err(SessionEnd::Stopped) => return,
             Err(SessionEnd::Io(error)) => {
-                tracing::info!(event = "no session", server = address, %error);
+                tracing::info!(
+                    event = "no session", server = address, %error,
+                    "the connection to the server failed or was lost; reconnecting"
+                );
             }
         }
         if events.send(SessionEvent::Closed).await.is_err() {
@@ -137,7 +140,10 @@ async fn session(
                     // The first message shows whether this server is the leader.
                     Some(message) => {
                         if !std::mem::replace(open, true) {
-                            tracing::info!(event = "session", server = address);
+                            tracing::info!(
+                                event = "session", server = address,
+                                "connected to the leader"
+                            );
                             let opened = events.send(SessionEvent::Opened).await;
                             opened.map_err(|_| SessionEnd::Stopped)?;
                         }

@@ -81,7 +81,10 @@ impl Saver {
         let result = writing.await.unwrap_or_else(|panic| Err(panic.into()));
         self.writing = None;
         if let Err(error) = result {
-            tracing::warn!(event = "cache not written", %error);
+            tracing::warn!(
+                event = "cache not written", %error,
+                "cannot save the desired state of the node to disk; will retry"
+            );
             self.changed();
         }
     }

@@ -188,7 +188,10 @@ impl Vitals {
         match spaces.map_err(std::io::Error::other).flatten() {
             Ok(spaces) => spaces,
             Err(error) => {
-                tracing::warn!(event = "volumes not measured", %error);
+                tracing::warn!(
+                    event = "volumes not measured", %error,
+                    "cannot measure volume disk usage; usage data is missing for this round"
+                );
                 Vec::new()
             }
         }

@@ -30,7 +30,10 @@ impl Inventory {
     /// Completes what a crash has interrupted, and reads the directories.
     pub(crate) fn open(folders: ClaimDirectories, retention: Retention) -> Self {
         if let Err(error) = folders.recover(clock::now()) {
-            tracing::error!(event = "interrupted work on volumes not completed", %error);
+            tracing::error!(
+                event = "interrupted work on volumes not completed", %error,
+                "cannot finish interrupted volume operations; check the data directory"
+            );
         }
         let why_unlimited = folders.why_unlimited();
         let (held, trash, sizes) = Default::default();
@@ -73,7 +76,10 @@ impl Inventory {
             returns.iter().for_each(|folder| undelete(&folders, folder));
         });
         if let Err(error) = moved.await {
-            tracing::error!(event = "volumes not moved", %error);
+            tracing::error!(
+                event = "volumes not moved", %error,
+                "cannot move volumes to or from the trash; check the data directory"
+            );
         }
         self.read()
     }
@@ -97,7 +103,10 @@ fn replace<T: PartialEq>(known: &mut Vec<T>, read: io::Result<Vec<T>>) -> bool {
     match read {
         Ok(list) => std::mem::replace(known, list) != *known,
         Err(error) => {
-            tracing::warn!(event = "volumes not listed", %error);
+            tracing::warn!(
+                event = "volumes not listed", %error,
+                "cannot list the volumes on this node; keeping the previous list"
+            );
             false
         }
     }
@@ -119,6 +128,9 @@ fn remove(folders: &ClaimDirectories, removal: &Removal) {
 fn undelete(folders: &ClaimDirectories, volume: &VolumeDir) {
     match folders.undelete(&volume.id) {
         Ok(()) => tracing::info!(event = "volume undeleted", %volume),
-        Err(error) => tracing::warn!(event = "volume not undeleted", %volume, %error),
+        Err(error) => tracing::warn!(
+            event = "volume not undeleted", %volume, %error,
+            "cannot restore a volume from the trash; check the data directory"
+        ),
     }
 }

@@ -91,7 +91,10 @@ where
                 tracing::debug!(event = "NFS version refused", version, stderr);
             }
             Err(error) => {
-                tracing::warn!(event = "NFS version 4 not tried", %error);
+                tracing::warn!(
+                    event = "NFS version 4 not tried", %error,
+                    "cannot probe for NFS version 4; set the version in the mount options"
+                );
                 return None;
             }
         }

@@ -38,7 +38,10 @@ impl LimitChange {
     pub(crate) fn apply(self, set_limit: impl Fn(&str, u64) -> io::Result<()>) {
         for (id, bytes) in self.sizes {
             if let Err(error) = set_limit(&id, bytes) {
-                tracing::warn!(event = "volume not limited", volume = id, bytes, %error);
+                tracing::warn!(
+                    event = "volume not limited", volume = id, bytes, %error,
+                    "cannot enforce the size limit of a volume; will retry"
+                );
                 self.limits.lock().remove(&id);
             }
         }

@@ -138,7 +138,11 @@ impl Counts {
     fn well(&self) {
         if self.losing.swap(false, Ordering::Relaxed) {
             let lost = self.lost.load(Ordering::Relaxed);
-            tracing::warn!(event = "audit log is written again", lost);
+            tracing::warn!(
+                event = "audit log is written again",
+                lost,
+                "audit logging has resumed; the log is missing the lost events"
+            );
         }
     }
 }

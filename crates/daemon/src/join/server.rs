@@ -94,6 +94,10 @@ pub async fn become_member(
         replaces: joining.replaces,
     };
     let members: Vec<String> = client.post("/mainstay/v1/members", &request).await?;
-    tracing::info!(event = "member", members = members.join(" "));
+    tracing::info!(
+        event = "member",
+        members = members.join(" "),
+        "this server joined the control plane"
+    );
     remove(&dir.join(JOINING))
 }

@@ -23,7 +23,10 @@ pub async fn serve(listener: TcpListener, vitals: Vitals, stop: CancellationToke
     let served = axum::serve(listener, apiserver::metrics_router(Arc::new(source)))
         .with_graceful_shutdown(stop.cancelled_owned());
     if let Err(error) = served.await {
-        tracing::warn!(event = "metrics listener ended", %error);
+        tracing::warn!(
+            event = "metrics listener ended", %error,
+            "the metrics listener exited; restart the process to serve metrics again"
+        );
     }
 }
 

@@ -102,7 +102,7 @@ pub(super) fn obstacle(view: &View, workload: &Object) -> Option<String> {
         workload.view::<Deployment>().and_then(|one| one.spec.strategy.as_ref()?.type_.as_deref());
     let why = match strategy {
         Some("Recreate") => "uses the Recreate strategy",
-        _ => data_use::has_state(view, workload).then_some("has data")?,
+        _ => data_use::has_state(view, workload).then_some("has persistent data")?,
     };
     Some(format!("{} {why}, so two versions of it cannot run side by side", workload.key()))
 }

@@ -199,7 +199,10 @@ impl Previewer {
                     Ok(left) => (more, failures) = (left, 0),
                     Err(error) => {
                         failures += 1;
-                        tracing::warn!(event = "branches not planned", %error, attempt = failures);
+                        tracing::warn!(
+                            event = "branches not planned", %error, attempt = failures,
+                            "cannot compute plans for Git branches; will retry"
+                        );
                     }
                 }
             } else {
@@ -294,7 +297,11 @@ impl Previewer {
             mirror.write_notes(PLAN_NOTES_REFERENCE, &notes, &status_writer::committer(), within)
         };
         tokio::task::spawn_blocking(write).await??;
-        tracing::info!(event = "branches planned", notes = count);
+        tracing::info!(
+            event = "branches planned",
+            notes = count,
+            "wrote plans for branches to Git notes"
+        );
         Ok(())
     }
 }

@@ -210,8 +210,14 @@ impl<'a> OpenBases<'a> {
                 false => self.bases.fetch(&base, pinned, left),
             };
             match &fetched {
-                Ok((_, commit)) => tracing::info!(event = "base fetched", %base, %commit),
-                Err(why) => tracing::warn!(event = "base not fetched", %base, why = why.why()),
+                Ok((_, commit)) => tracing::info!(
+                    event = "base fetched", %base, %commit,
+                    "fetched a remote kustomize base"
+                ),
+                Err(why) => tracing::warn!(
+                    event = "base not fetched", %base, why = why.why(),
+                    "cannot fetch a remote kustomize base; check its URL and credentials"
+                ),
             }
             self.open.insert(base, fetched);
         }

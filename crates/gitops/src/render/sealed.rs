@@ -115,7 +115,10 @@ impl Opener {
         }
         self.keyring.open(object).unwrap_or_else(|why| {
             let (file, line) = origin.map(|o| (o.file.as_str(), o.line)).unwrap_or_default();
-            tracing::error!(event = "stays sealed", object = %object.key(), file, line, %why);
+            tracing::error!(
+                event = "stays sealed", object = %object.key(), file, line, %why,
+                "cannot decrypt the object, so its values stay encrypted; check the key"
+            );
             object.clone()
         })
     }

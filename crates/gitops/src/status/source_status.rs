@@ -28,7 +28,10 @@ impl SourceSync {
             }
             Err(error) => {
                 self.stats.failures.fetch_add(1, Ordering::Relaxed);
-                tracing::warn!(event = "look failed", source = self.name, %error);
+                tracing::warn!(
+                    event = "look failed", source = self.name, %error,
+                    "cannot fetch or sync the Git source; will retry"
+                );
                 self.write_status(None, Err(error)).await
             }
         };

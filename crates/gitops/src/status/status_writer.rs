@@ -96,7 +96,10 @@ impl StatusWriter {
                 }
                 if let Err(error) = ended {
                     self.stats.failures.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(event = "export failed", %error);
+                    tracing::warn!(
+                        event = "export failed", %error,
+                        "cannot push the cluster status to Git; will retry"
+                    );
                     if matches!(&error, Error::Git(error) if error.is_rejection()) {
                         self.record_push_rejection(Some(&error.to_string())).await;
                     }
@@ -150,7 +153,10 @@ impl StatusWriter {
         };
         match tokio::task::spawn_blocking(shorten).await.unwrap_or_else(|e| Err(Error::Thread(e))) {
             Ok(false) => {}
-            Ok(true) => tracing::info!(event = "status branch begun again"),
+            Ok(true) => tracing::info!(
+                event = "status branch begun again",
+                "recreated the status branch to shorten its history"
+            ),
             Err(error) => tracing::warn!(
                 event = "status branch stays long",
                 %error,

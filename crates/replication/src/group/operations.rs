@@ -93,7 +93,10 @@ impl Group {
         let newest = self.desired().topology.groups().into_iter().chain(self.log()).max();
         let created_at = crate::now().max(newest.map_or(0, |group| group.created_at + 1));
         self.stop_member().await;
-        tracing::warn!(event = "replication group replaced", service = %self.service);
+        tracing::warn!(
+            event = "replication group replaced", service = %self.service,
+            "recreating the replication group from a journal; later writes may be lost"
+        );
         self.create(GroupId { created_at, is_recovered: true }, Some(journal))
             .await
             .map_err(describe)

@@ -71,7 +71,11 @@ pub async fn accept_loss(dir: &Path, config: &ServerConfig) -> Result<(), Error>
     if is_alone {
         write_new(dir, config, &view).await?;
         put_new(dir)?;
-        tracing::warn!(event = "goes on without lost entries", kept = DAMAGED_LOG);
+        tracing::warn!(
+            event = "goes on without lost entries",
+            kept = DAMAGED_LOG,
+            "resumed from a damaged Raft log; recent writes may be lost"
+        );
     }
     Ok(())
 }
@@ -90,7 +94,10 @@ async fn write_new(dir: &Path, config: &ServerConfig, view: &View) -> Result<(),
     let return_seconds = timing(&config.timing).node_return_seconds;
     let (state, refused) = leader::resumed(view, cluster, request, clock::now(), return_seconds);
     for refusal in refused {
-        tracing::warn!(event = "not prepared", %refusal);
+        tracing::warn!(
+            event = "not prepared", %refusal,
+            "a recovery step for the damaged Raft log was rejected; check the cluster state"
+        );
     }
     let new = dir.join(NEW_LOG);
     if new.exists() {

@@ -137,7 +137,12 @@ impl Keyring {
         self.show(&next)?;
         self.keys.send_replace(next);
         if is_new {
-            tracing::info!(event = "keys taken", ?step, number);
+            tracing::info!(
+                event = "keys taken",
+                ?step,
+                number,
+                "this server loaded the keys for the next key rotation step"
+            );
         }
         Ok(())
     }

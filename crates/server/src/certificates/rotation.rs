@@ -151,7 +151,10 @@ impl Rotations {
                 && is_open
                 && let Err(error) = self.advance().await
             {
-                tracing::warn!(event = "keys not replaced yet", %error);
+                tracing::warn!(
+                    event = "keys not replaced yet", %error,
+                    "cannot advance the key rotation; will retry"
+                );
             }
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -182,7 +185,10 @@ impl Rotations {
         let (machines, _) = self.look(&keys).await;
         let Some(next) = record.rotation.next(&machines, clock::now()) else { return Ok(()) };
         self.write(stored, &record.at(next, &keys.token_key)).await?;
-        tracing::info!(event = "keys are replaced", step = ?next.step, number = next.number);
+        tracing::info!(
+            event = "keys are replaced", step = ?next.step, number = next.number,
+            "the key rotation advanced to the next step"
+        );
         Ok(())
     }
 
@@ -388,7 +394,11 @@ async fn change(
     let number = record.rotation.number;
     let taken = keys.wait_for(|keys| keys.number() >= number);
     if tokio::time::timeout(RESPONSE_TIMEOUT, taken).await.is_err() {
-        tracing::warn!(event = "keys not taken yet", number);
+        tracing::warn!(
+            event = "keys not taken yet",
+            number,
+            "this server has not loaded the new keys yet; the key rotation continues"
+        );
     }
     let what = format!("{} {what}", peer.user);
     let deed = audit::record(&rotations.store, "KeysReplaced", None, what, from);

@@ -53,8 +53,14 @@ async fn write(store: &Store, ca: &Ca, order: &Order<'_>) -> bool {
     let name = &order.object.key().name;
     let done = store.propose(answer(ca, order)).await;
     match &done {
-        Ok(_) => tracing::info!(event = "certificate request answered", %name),
-        Err(error) => tracing::warn!(event = "certificate request not answered", %name, %error),
+        Ok(_) => tracing::info!(
+            event = "certificate request answered", %name,
+            "processed a certificate signing request"
+        ),
+        Err(error) => tracing::warn!(
+            event = "certificate request not answered", %name, %error,
+            "cannot store the result of a certificate signing request; will retry"
+        ),
     }
     done.is_ok()
 }

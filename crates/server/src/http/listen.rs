@@ -184,7 +184,10 @@ fn is_node(peer: &Identity) -> bool {
 fn is_trusted(store: &Store, peer: &Identity) -> bool {
     let is_out = is_node(peer) && is_shut_out(&store.view(), &peer.user, peer.issued_at);
     if is_out {
-        tracing::info!(event = "shut out", user = peer.user, issued_at = %peer.issued_at);
+        tracing::info!(
+            event = "shut out", user = peer.user, issued_at = %peer.issued_at,
+            "the node certificate is revoked; treating the client as unauthenticated"
+        );
     }
     !is_out
 }
@@ -197,7 +200,10 @@ async fn agent(
 ) {
     let roots = stream.get_ref().1.peer_certificates().map(pki::shown_roots).unwrap_or_default();
     if let Err(error) = services.agents.serve(stream, peer, roots).await {
-        tracing::info!(event = "session ended", %from, error = %chain(&error));
+        tracing::info!(
+            event = "session ended", %from, error = %chain(&error),
+            "the connection to an agent closed with an error"
+        );
     }
 }
 
@@ -209,7 +215,10 @@ async fn server(
 ) {
     let trusted = |peer: &Identity| peer.groups.iter().any(|g| g == crate::SERVERS_GROUP);
     if !peer.as_ref().is_some_and(trusted) {
-        return tracing::warn!(event = "log traffic refused", %from, ?peer);
+        return tracing::warn!(
+            event = "log traffic refused", %from, ?peer,
+            "rejected a Raft connection without a server certificate; check the peer"
+        );
     }
     if let Err(error) = services.servers.serve(stream).await {
         tracing::debug!(event = "log traffic ended", %from, %error);

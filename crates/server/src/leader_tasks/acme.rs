@@ -187,7 +187,12 @@ impl Acme {
         let endpoint = match acme_timing::renewal_endpoint(client, &self.directory).await {
             Ok(Some(endpoint)) => endpoint,
             Ok(None) => return,
-            Err(error) => return tracing::warn!(event = "no renewal information", %error),
+            Err(error) => {
+                return tracing::warn!(
+                    event = "no renewal information", %error,
+                    "cannot get ACME renewal information; keeping the current renewal schedule"
+                );
+            }
         };
         for (order, chain) in issued {
             let Some(id) = pki::renewal_id(&chain) else { continue };
@@ -196,7 +201,10 @@ impl Acme {
                     write(store, acme::advance_renewal(&store.view(), &order, at)).await;
                 }
                 Err(error) => {
-                    tracing::warn!(event = "no renewal information", secret = %order.secret, %error);
+                    tracing::warn!(
+                        event = "no renewal information", secret = %order.secret, %error,
+                        "cannot get ACME renewal information; keeping the current renewal schedule"
+                    );
                     // Orders are blocked in the meantime, so an unreachable server is not queried
                     // for each certificate.
                     if error.is::<pki::HttpRequestError>() {

@@ -173,7 +173,12 @@ impl Monitor<'_> {
             }
             let target = format!("{}/namespaces/{namespace}/{}", server.path(), escaped(resource));
             if let Err(failure) = self.client.fetch(server, Method::DELETE, &target).await {
-                tracing::warn!(event = "objects not deleted", target, error = failure.message);
+                tracing::warn!(
+                    event = "objects not deleted",
+                    target,
+                    error = failure.message,
+                    "cannot delete aggregated API objects of a deleted namespace; will retry"
+                );
                 is_done = false;
             }
         }

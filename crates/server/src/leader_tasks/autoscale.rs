@@ -91,7 +91,10 @@ pub(crate) async fn run(
                 // Another writer changed the workload meanwhile; the next check uses the new state.
                 refused.for_each(|why| tracing::debug!(event = "not scaled", ?why));
             }
-            Err(error) => tracing::warn!(event = "not scaled", %error),
+            Err(error) => tracing::warn!(
+                event = "not scaled", %error,
+                "cannot store the autoscaling decision; will retry at the next check"
+            ),
         }
     }
 }

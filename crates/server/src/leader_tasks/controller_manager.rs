@@ -96,14 +96,21 @@ async fn lead(
 ) {
     let Handles { store, agents, stats, stop } = handles;
     if let Err(error) = store.barrier().await {
-        tracing::warn!(event = "not leading yet", %error);
+        tracing::warn!(
+            event = "not leading yet", %error,
+            "cannot confirm leadership with a quorum; controllers have not started yet"
+        );
         return;
     }
     let start = clock::both();
     let mut driver = Driver::new(config.clone(), start, clock_watch.clone());
     let (mut views, mut roles, mut news) = (store.views(), store.roles(), agents.subscribe());
     let mut reviews = Reviews::new(Caller { store: store.clone() });
-    tracing::info!(event = "leading", term = roles.borrow().term);
+    tracing::info!(
+        event = "leading",
+        term = roles.borrow().term,
+        "this server is the leader; starting controllers"
+    );
     while store.is_leader() && !stop.is_cancelled() {
         let view = views.borrow_and_update().clone();
         let reports = news.borrow_and_update().clone();
@@ -149,7 +156,10 @@ async fn lead(
             }
             Err(ProposeError::NotLeader { .. }) => return,
             Err(error) => {
-                tracing::warn!(event = "propose failed", %error);
+                tracing::warn!(
+                    event = "propose failed", %error,
+                    "cannot commit controller changes to the Raft log; will retry"
+                );
                 driver.failed(&planned, clock::now());
             }
         }

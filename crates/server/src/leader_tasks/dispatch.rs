@@ -185,7 +185,12 @@ impl Dispatch {
         let address =
             name_conflict::same_address(&view, hello).map(|why| ("NodeAddressConflict", why));
         for (reason, why) in name.into_iter().chain(address) {
-            tracing::warn!(event = "two machines", reason, why);
+            tracing::warn!(
+                event = "two machines",
+                reason,
+                why,
+                "two machines use the same node name or address; give each its own"
+            );
             let command = name_conflict::event(&view, &hello.node, reason, why);
             self.store.propose(vec![command]).await?;
         }
@@ -217,7 +222,7 @@ impl Dispatch {
         let registration = self.register(&node);
         self.agents.send_modify(|agents| agents.greet(&hello));
         self.roots.lock().unwrap_or_else(PoisonError::into_inner).insert(node.clone(), roots);
-        tracing::info!(event = "session", %node, version = hello.version);
+        tracing::info!(event = "session", %node, version = hello.version, "an agent connected");
         let session = self.greet(hello, &peer).await?;
         self.converse(session, registration.number, reader, writer).await
     }
@@ -385,8 +390,16 @@ impl Dispatch {
         self.agents.send_modify(|agents| agents.leave(node));
         self.judged.kept.fetch_add(kept as u64, Ordering::Relaxed);
         self.judged.let_go.fetch_add(lost.len() as u64, Ordering::Relaxed);
-        tracing::info!(event = "survivors judged", %node, not_kept = lost.len());
-        lost.iter().for_each(|why| tracing::info!(event = "survivor", %node, why));
+        tracing::info!(
+            event = "survivors judged", %node, not_kept = lost.len(),
+            "decided which existing pods on the node to adopt"
+        );
+        lost.iter().for_each(|why| {
+            tracing::info!(
+                event = "survivor", %node, why,
+                "an existing pod on the node was not adopted"
+            )
+        });
     }
 
     /// Whether a quorum has recently confirmed this server as the leader.
@@ -403,7 +416,10 @@ impl Dispatch {
         answers: &mpsc::Sender<ToAgent>,
     ) -> Result<(), Error> {
         if let ToServer::Survivors(pods) = &message {
-            tracing::info!(event = "survivors", %node, pods = pods.len());
+            tracing::info!(
+                event = "survivors", %node, pods = pods.len(),
+                "the agent reported its existing pods for adoption"
+            );
         }
         let replaced = leader::replaced_pods(&self.store.view(), node, &message);
         if !replaced.is_empty() {

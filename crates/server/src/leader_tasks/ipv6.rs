@@ -18,7 +18,10 @@ pub(crate) async fn run(store: Store, wanted: Ipv6Ranges, stop: CancellationToke
         if let Some(command) = due(&store.view(), wanted)
             && let Err(error) = store.forward(vec![command]).await
         {
-            tracing::warn!(event = "the cluster has no ranges of IPv6 yet", %error);
+            tracing::warn!(
+                event = "the cluster has no ranges of IPv6 yet", %error,
+                "cannot store the IPv6 address ranges of the cluster; will retry"
+            );
         }
         tokio::select! {
             () = stop.cancelled() => return,

@@ -70,7 +70,10 @@ fn due(store: &Store, machine: &ServerMachine, is_warned: &mut bool) -> Vec<Comm
         Ok(commands) => commands,
         Err(taken) => {
             if !std::mem::replace(is_warned, true) {
-                tracing::warn!(event = "server is not among the nodes", why = %taken);
+                tracing::warn!(
+                    event = "server is not among the nodes", why = %taken,
+                    "cannot register this server as a node; give it a unique node name"
+                );
             }
             Vec::new()
         }

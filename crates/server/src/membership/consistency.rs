@@ -25,7 +25,10 @@ pub(crate) async fn run(
     tokio::select! {
         () = stop.cancelled() => {}
         why = until_wrong(ask, || node.has_older_member(), EVERY) => {
-            tracing::error!(event = "state differs", why);
+            tracing::error!(
+                event = "state differs", why,
+                "cluster state differs between servers; a server that diverged may exit"
+            );
             tell.send_replace(Some(why));
             // The sender must exist until the process has received the message.
             stop.cancelled().await;
@@ -47,7 +50,10 @@ async fn until_wrong<F: Future<Output = Comparison>>(
         let compared = ask().await;
         for (peer, found) in &compared {
             if let Some(found) = found {
-                tracing::error!(event = "state differs", peer = peer.address, %found);
+                tracing::error!(
+                    event = "state differs", peer = peer.address, %found,
+                    "cluster state differs between servers; a server that diverged may exit"
+                );
             }
         }
         if let Some(why) = reason_to_stop(&compared).filter(|_| !is_mixed()) {

@@ -260,7 +260,10 @@ pub(crate) async fn announce_address(store: Store, address: SocketAddr) {
             match exchange(store.tls(), at, MOVE_PATH, body.clone(), ANNOUNCE_TIMEOUT).await {
                 Ok(()) => return,
                 Err(error) if refusals.insert(error.to_string()) => {
-                    tracing::info!(event = "new address not taken", server = at, %error);
+                    tracing::info!(
+                        event = "new address not taken", server = at, %error,
+                        "cannot announce the new address of this server to a member; will retry"
+                    );
                 }
                 Err(_) => {}
             }

@@ -109,7 +109,11 @@ impl Restarter {
             let task = match start(&self.server, &active, token.clone()) {
                 Ok(task) => supervisor::critical(task),
                 Err(error) => {
-                    tracing::error!(event = "loop not started", error = error_chain(error));
+                    tracing::error!(
+                        event = "loop not started",
+                        error = error_chain(error),
+                        "cannot start a background task with the current cluster settings; will retry"
+                    );
                     self.stop.run_until_cancelled(tokio::time::sleep(RETRY_AFTER)).await;
                     continue;
                 }

@@ -284,7 +284,10 @@ async fn foreground(command: &Command, dir: &Path) -> anyhow::Result<()> {
     git::embedded::init(&repository)?;
     let guarded = git::embedded::guard(&repository, command.on_push.command(dir)?.as_deref())?;
     if guarded == git::embedded::HookResult::Foreign {
-        tracing::warn!(event = "another pre-receive hook stays", repository = %repository.display());
+        tracing::warn!(
+            event = "another pre-receive hook stays", repository = %repository.display(),
+            "kept an existing pre-receive hook; mainstay does not validate on push"
+        );
     }
     let node = machine::node_name()?;
     let address = address::own_address();

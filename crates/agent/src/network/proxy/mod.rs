@@ -155,7 +155,10 @@ impl Proxy {
         let mut report = self.report();
         let done = report.wait_for(|report| report.is_stopping);
         if tokio::time::timeout(HAND_OVER_MAX, done).await.is_err() {
-            tracing::warn!(event = "pods reach a name server only through their second resolver");
+            tracing::warn!(
+                event = "pods reach a name server only through their second resolver",
+                "DNS handover timed out on shutdown; pods fall back to their second nameserver"
+            );
         }
     }
 

@@ -211,7 +211,10 @@ impl ClaimDirectories {
             match self.read_label(id) {
                 Ok(label) => all.push((id.to_owned(), label)),
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => tracing::warn!(event = "label of a volume unreadable", id, %error),
+                Err(error) => tracing::warn!(
+                    event = "label of a volume unreadable", id, %error,
+                    "cannot read the metadata file of a volume; skipping the volume"
+                ),
             }
         }
         Ok(all)

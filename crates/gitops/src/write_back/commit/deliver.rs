@@ -162,7 +162,10 @@ impl SourceSync {
         if !leader::is_unreachable(&self.store.view())
             && let Err(error) = self.sync_locked(remote_timeout(WriteKind::Operation)).await
         {
-            tracing::warn!(event = "look failed", source = self.name, %error);
+            tracing::warn!(
+                event = "look failed", source = self.name, %error,
+                "cannot sync the Git source before a write; using the last known commit"
+            );
         }
     }
 
