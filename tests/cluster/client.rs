@@ -53,7 +53,7 @@ impl<'a> Client<'a> {
         let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
         let request = request.header("content-type", "application/json").body(body).unwrap();
         let (tls, address) = (Some(self.tls.clone()), self.world.api(server));
-        let answer = self.runtime.block_on(pki::ask(tls, &address, request, LIMITS)).ok()?;
+        let answer = self.runtime.block_on(pki::request(tls, &address, request, LIMITS)).ok()?;
         let (status, body) = (answer.status.as_u16(), answer.body().ok()?);
         let values = serde_json::Deserializer::from_slice(&body).into_iter();
         Some((status, values.collect::<Result<_, _>>().ok()?))

@@ -90,7 +90,7 @@ pub fn has_matching_hooks(write: &Write<'_>) -> bool {
     let mut all = mutating(write.view).into_iter().chain(validating(write.view));
     concerns(write.view, write.info)
         && (mutating::has_matching_hooks(write)
-            || all.any(|hook| hook.question(write, "") != Ok(None)))
+            || all.any(|hook| hook.review(write, "") != Ok(None)))
 }
 
 /// Converts a validating webhook, which has the fields of a mutating one except
@@ -130,7 +130,7 @@ impl Webhook {
     }
 
     /// The AdmissionReview to send; `None` when the webhook does not apply to this write.
-    pub fn question(&self, write: &Write<'_>, uid: &str) -> Result<Option<Value>, Veto> {
+    pub fn review(&self, write: &Write<'_>, uid: &str) -> Result<Option<Value>, Veto> {
         let hook = &self.0;
         let of = MatchResources {
             exclude_resource_rules: None,

@@ -27,7 +27,7 @@ pub enum Error {
 
 /// The state of one pod on the machine.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct MachinePod {
+pub struct RuntimePod {
     /// The pod's key, from its labels; `None` if only its directory is left.
     pub key: Option<Key>,
     /// The grace period, from the labels.
@@ -59,7 +59,7 @@ pub struct FoundImage {
 
 /// The container to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Make {
+pub struct ContainerRequest {
     /// The name of the container.
     pub name: String,
     /// The number of earlier restarts of the container.

@@ -10,7 +10,7 @@ use agent_core::{
     node_status::eviction::Eviction,
     pod::probe::Outcome,
     pod_manager::{Effect, Event, Location, Missing, PodTarget, Pods, Settings},
-    runtime::{Error, Make},
+    runtime::{ContainerRequest, Error},
 };
 use futures_util::{StreamExt, stream::BoxStream};
 use model::{
@@ -444,7 +444,7 @@ async fn do_step<E: ContainerEngine>(
     want: &Assignment,
     step: &Step,
     ip: Option<std::net::Ipv4Addr>,
-    make: Option<&Make>,
+    make: Option<&ContainerRequest>,
 ) -> Result<Option<String>, Error> {
     match (step, make) {
         (Step::StartSandbox { id }, None) => return runtime.start_sandbox(want, id).await,

@@ -25,16 +25,16 @@ pub(crate) async fn convert(
     bits: u128,
 ) -> Result<Vec<Object>, String> {
     let Some(webhook) = info.conversion() else { return Ok(objects) };
-    let mut questions = 0;
+    let mut reviews = 0;
     while let Some(from) = objects.iter().map(Object::api_version).find(|v| *v != api_version) {
         let from = from.to_owned();
-        let uid = uid(bits.wrapping_add(questions));
-        questions += 1;
+        let uid = uid(bits.wrapping_add(reviews));
+        reviews += 1;
         let places = objects.iter().enumerate().filter(|(_, object)| object.api_version() == from);
         let places: Vec<usize> = places.map(|(at, _)| at).collect();
         let sent: Vec<&Object> = places.iter().map(|at| &objects[*at]).collect();
-        let question = webhook.question(&uid, api_version, &sent);
-        let answer = caller.call(&webhook.client, &question, LIMIT).await;
+        let review = webhook.review(&uid, api_version, &sent);
+        let answer = caller.call(&webhook.client, &review, LIMIT).await;
         let answer = answer.map_err(|why| format!("failed: {why}"));
         let converted = answer.and_then(|a| webhook.objects(&uid, api_version, &sent, &a));
         let converted = converted

@@ -75,7 +75,7 @@ pub use aggregation::{
     catalog::{Catalog, ResourceList},
     route as extension_for,
 };
-pub use audit::{Audit, AuditLevel, AuditSettings, Deed};
+pub use audit::{Audit, AuditAction, AuditLevel, AuditSettings};
 pub use backend::{
     Backend, Check, Draft, ExtensionProxy, GitOpsBackend, HealthBackend, MonitoringRequest,
     NodeProxy, RollbackRequest, SchedulerBackend, SecretsBackend, StoreBackend, TokenBackend,

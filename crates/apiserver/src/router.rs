@@ -115,7 +115,7 @@ impl Front {
         Self { others: self.others.merge(routes), ..self }
     }
 
-    /// Like [`merge`](Self::merge), and also audits the requests, with the [`Deed`](crate::Deed)
+    /// Like [`merge`](Self::merge), and also audits the requests, with the [`AuditAction`](crate::AuditAction)
     /// attached to the response.
     pub fn merge_recorded(self, routes: Router) -> Self {
         let guarded = self.guarded.clone();

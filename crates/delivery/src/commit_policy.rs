@@ -48,7 +48,7 @@ impl Findings {
         if !validating::concerns(future, info) {
             return;
         }
-        // Fields that the cluster owns stay as in the live object; `intake` reports objects that
+        // Fields that the cluster owns stay as in the live object; `admit` reports objects that
         // cannot be merged.
         let kept = old.zip(new).and_then(|(old, new)| future.kinds().adopt(old, new).ok());
         let (groups, extra) = (["system:authenticated".to_owned()], BTreeMap::new());
@@ -201,7 +201,7 @@ pub fn future(view: &View, wanted: &[DesiredObject], deletes: &[Key], at: Timest
         let (key, uid) = (key.clone(), String::new());
         Op::Delete { key, uid, grace_seconds: Some(0) }
     });
-    // An object that is rejected here is skipped; `intake` reports the rejection.
+    // An object that is rejected here is skipped; `admit` reports the rejection.
     let commands = gone.chain(puts).map(|op| Command::Write(vec![op])).collect();
     trial.apply(Entry::new(RequestId(0), at, commands));
     trial.view().clone()

@@ -1,6 +1,6 @@
 //! Deletes finished hooks according to their delete policy.
 //!
-//! `order` decides when hooks run, and `intake` recreates them for each commit. A deleted hook does
+//! `order` decides when hooks run, and `admit` recreates them for each commit. A deleted hook does
 //! not count as drift: State keeps its result.
 
 use std::collections::BTreeSet;

@@ -6,6 +6,7 @@
 //! by the loops of `server`; the work queue of `controllers` calls the controllers. Not here:
 //! reading Git, running pods.
 
+pub mod admit;
 pub mod approval;
 pub mod blocked;
 pub mod canaries;
@@ -19,6 +20,7 @@ mod deadline;
 mod deletion;
 pub mod drift;
 mod dropped;
+pub mod early_failure;
 mod evidence;
 pub mod failure;
 mod fault;
@@ -26,9 +28,7 @@ pub mod freeze;
 mod health;
 pub mod hook;
 mod hook_selection;
-pub mod hopeless;
 mod ingress_class;
-pub mod intake;
 mod network_plugin;
 pub mod new_commits;
 pub mod notices;

@@ -6,7 +6,7 @@ use model::{CommitId, FileChanges, Key};
 use render::{Manifests, edit::Edit};
 use state::View;
 
-use crate::intake;
+use crate::admit;
 
 /// An error of the local copy of a repository. A later attempt may succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -118,7 +118,7 @@ impl<'a> RepositoryView<'a> {
     /// The objects of the source in a commit, including those of custom kinds.
     pub(crate) fn objects(&mut self, commit: &CommitId) -> Result<Manifests, RepositoryError> {
         let manifests = self.git.manifests(commit)?;
-        let kinds = intake::kinds(self.view, self.source, &manifests);
+        let kinds = admit::kinds(self.view, self.source, &manifests);
         Ok(manifests.with_custom(&kinds, &mut BTreeSet::new()))
     }
 

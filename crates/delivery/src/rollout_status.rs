@@ -8,11 +8,11 @@ use model::{CommitName, Key, Object, Timestamp};
 use state::{Ending, View};
 
 use crate::{
-    canaries, data_use, failure,
+    canaries, data_use, early_failure,
+    early_failure::ReadinessForecast,
+    failure,
     failure::FailedWorkload,
     health::{Waiting, has_pods, version},
-    hopeless,
-    hopeless::ReadinessForecast,
     rollout::Membership,
 };
 
@@ -117,9 +117,9 @@ fn early_failure<'a>(
     let has_started =
         |object: &&Object| waiting.reason != WAITING && has_pods(object, i64::MAX) != Some(false);
     let object = view.object(&waiting.key).filter(has_started).ok_or(None)?;
-    match hopeless::outlook(view, &version(view, object), inputs) {
+    match early_failure::outlook(view, &version(view, object), inputs) {
         ReadinessForecast::Open(at) => Err(at),
-        ReadinessForecast::Hopeless { reason, text } => {
+        ReadinessForecast::Unrecoverable { reason, text } => {
             let mut workload = FailedWorkload::new(waiting, membership, &reason);
             workload.problem.message += &format!("; {text}");
             Ok(workload)

@@ -46,12 +46,12 @@ pub(super) struct Exchange<'a> {
     url: String,
     deadline: Deadline,
     relay: Option<Relay>,
-    talk: RefCell<ExchangeMessages>,
+    transfer_state: RefCell<TransferState>,
 }
 
 /// The messages of the exchange.
 #[derive(Default)]
-pub(super) struct ExchangeMessages {
+pub(super) struct TransferState {
     cut: Option<CutReason>,
     /// The reason why a rotating password was not available.
     password_failure: Option<String>,
@@ -72,8 +72,8 @@ impl<'a> Exchange<'a> {
         let location = RemoteLocation::parse(&remote.url)?;
         let relay = start_relay(remote, &location, deadline.until)?;
         let url = address(&location, relay.as_ref());
-        let talk = RefCell::default();
-        Ok(Self { remote, location, url, deadline, relay, talk })
+        let transfer_state = RefCell::default();
+        Ok(Self { remote, location, url, deadline, relay, transfer_state })
     }
 
     /// The directory of a local remote.
@@ -99,8 +99,8 @@ impl<'a> Exchange<'a> {
     }
 
     /// The messages so far.
-    pub(super) fn talk(&self) -> Ref<'_, ExchangeMessages> {
-        self.talk.borrow()
+    pub(super) fn transfer_state(&self) -> Ref<'_, TransferState> {
+        self.transfer_state.borrow()
     }
 
     /// Connects, runs `body`, and turns an error of libgit2 into an [`Error`].
@@ -113,7 +113,7 @@ impl<'a> Exchange<'a> {
             return Err(Error::Unreachable { url: self.shown(), reason });
         }
         // Each connection may ask for credentials once.
-        self.talk.borrow_mut().attempts = 0;
+        self.transfer_state.borrow_mut().attempts = 0;
         self.with_remote(repo, |remote| {
             let callbacks = self.callbacks();
             let mut connection = remote.connect_auth(Direction::Fetch, Some(callbacks), None)?;
@@ -159,7 +159,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// Pushes `refspecs`, each `source:target`. A rejected ref is recorded in
-    /// [`ExchangeMessages::refused`] and is not an error.
+    /// [`TransferState::refused`] and is not an error.
     pub(super) fn push(
         &self,
         repo: &Repository,
@@ -169,7 +169,7 @@ impl<'a> Exchange<'a> {
         let mut callbacks = self.callbacks();
         callbacks.push_update_reference(|name, status| {
             if let Some(status) = status {
-                self.talk.borrow_mut().refused.push((name.into(), status.into()));
+                self.transfer_state.borrow_mut().refused.push((name.into(), status.into()));
             }
             Ok(())
         });
@@ -187,7 +187,7 @@ impl<'a> Exchange<'a> {
                     "the remote branch was updated during the push",
                 ));
             }
-            self.talk.borrow_mut().is_sent = true;
+            self.transfer_state.borrow_mut().is_sent = true;
             Ok(())
         });
         let mut options = PushOptions::new();
@@ -222,11 +222,11 @@ impl<'a> Exchange<'a> {
             !oversized && !self.overdue() || self.stop(oversized)
         });
         callbacks.sideband_progress(|bytes| {
-            let mut talk = self.talk.borrow_mut();
-            let room = HOOK_OUTPUT_BYTES_MAX.saturating_sub(talk.words.len());
+            let mut transfer_state = self.transfer_state.borrow_mut();
+            let room = HOOK_OUTPUT_BYTES_MAX.saturating_sub(transfer_state.words.len());
             let text = String::from_utf8_lossy(bytes);
-            talk.words.extend(text.chars().take(room));
-            drop(talk);
+            transfer_state.words.extend(text.chars().take(room));
+            drop(transfer_state);
             !self.overdue() || self.stop(false)
         });
         callbacks
@@ -239,7 +239,7 @@ impl<'a> Exchange<'a> {
     /// Records the reason for a stop. Returns false, which tells libgit2 to stop.
     fn stop(&self, oversized: bool) -> bool {
         let why = if oversized { CutReason::Oversized } else { CutReason::Deadline };
-        self.talk.borrow_mut().cut.get_or_insert(why);
+        self.transfer_state.borrow_mut().cut.get_or_insert(why);
         false
     }
 
@@ -247,9 +247,9 @@ impl<'a> Exchange<'a> {
     fn credentials(&self, allowed: CredentialType) -> Result<Cred, GitError> {
         let no = |words: &str| Err(GitError::new(ErrorCode::Auth, ErrorClass::Callback, words));
         let attempts = {
-            let mut talk = self.talk.borrow_mut();
-            talk.attempts += 1;
-            talk.attempts
+            let mut transfer_state = self.transfer_state.borrow_mut();
+            transfer_state.attempts += 1;
+            transfer_state.attempts
         };
         match &self.remote.auth {
             Auth::None => no("authentication is required, but no credentials are configured"),
@@ -265,7 +265,7 @@ impl<'a> Exchange<'a> {
                 match password.current() {
                     Ok(password) => Cred::userpass_plaintext(user, &password),
                     Err(cause) => {
-                        self.talk.borrow_mut().password_failure = Some(cause.to_string());
+                        self.transfer_state.borrow_mut().password_failure = Some(cause.to_string());
                         no("the password is not available")
                     }
                 }
@@ -277,10 +277,10 @@ impl<'a> Exchange<'a> {
     /// Turns an error of libgit2 into an [`Error`].
     fn explain_error(&self, cause: GitError) -> Error {
         let url = self.shown();
-        let talk = self.talk.borrow();
-        let cut = talk.cut.or_else(|| self.relay.as_ref().and_then(Relay::cut));
+        let transfer_state = self.transfer_state.borrow();
+        let cut = transfer_state.cut.or_else(|| self.relay.as_ref().and_then(Relay::cut));
         // The remote has rejected nothing, so a push must not be treated as rejected.
-        if let Some(reason) = &talk.password_failure {
+        if let Some(reason) = &transfer_state.password_failure {
             return Error::Unreachable { url, reason: reason.clone() };
         }
         match cut {
@@ -328,7 +328,7 @@ impl<'a> Exchange<'a> {
             }
             // libgit2's message when a host rejects a password without asking for another one.
             let is_rejected =
-                words.contains("we do not support") && self.talk.borrow().attempts > 0;
+                words.contains("we do not support") && self.transfer_state.borrow().attempts > 0;
             let words =
                 if is_rejected { "the configured credentials were rejected" } else { &words };
             let reason = format!("{words}; check the configured credentials and their permissions");

@@ -164,7 +164,7 @@ impl Mirror {
         }
         let exchange = Exchange::new(&self.remote, Deadline::after(within))?;
         let outcome = push_once(&repo, &exchange, reference, Some(base), newest, Force::No);
-        *is_sent = exchange.talk().is_sent;
+        *is_sent = exchange.transfer_state().is_sent;
         match outcome? {
             Outcome::Done => set_ref(&repo, &tracking(reference), newest).map(|()| true),
             Outcome::Moved | Outcome::Refused(_) => {
@@ -242,9 +242,10 @@ fn push_remote(
 
 /// The server's status for a rejected ref, and the output of its hooks.
 fn refusal(exchange: &Exchange<'_>) -> Option<String> {
-    let talk = exchange.talk();
-    let (_, status) = talk.refused.first()?;
-    let words: Vec<&str> = talk.words.lines().map(str::trim).filter(|l| !l.is_empty()).collect();
+    let transfer_state = exchange.transfer_state();
+    let (_, status) = transfer_state.refused.first()?;
+    let words: Vec<&str> =
+        transfer_state.words.lines().map(str::trim).filter(|l| !l.is_empty()).collect();
     Some(if words.is_empty() { status.clone() } else { format!("{status}: {}", words.join("; ")) })
 }
 

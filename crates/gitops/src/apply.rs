@@ -2,7 +2,7 @@
 
 use std::sync::PoisonError;
 
-use delivery::intake::Candidate;
+use delivery::admit::Candidate;
 use futures_util::FutureExt;
 use leader::{CommitSync, CommitSyncWork, Verdict};
 use model::Problem;

@@ -3,7 +3,7 @@
 use std::{sync::PoisonError, time::Duration};
 
 use controllers::{recall::PreviousCluster, survivors::Patience};
-use delivery::{intake::Candidate, rebuild, trailers, unpushed};
+use delivery::{admit::Candidate, rebuild, trailers, unpushed};
 use leader::Tip;
 use model::{CommitId, Timestamp};
 use state::View;

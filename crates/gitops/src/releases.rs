@@ -1,7 +1,7 @@
 //! Writes the records of Helm releases. A record comes before its commit, so that no pod ever
 //! starts with a password that is not recorded.
 
-use delivery::{intake, intake::Candidate, release_hooks::record_owner};
+use delivery::{admit, admit::Candidate, release_hooks::record_owner};
 use helm::record::Record;
 use model::{Object, Problem};
 use render::helm::CommitRelease;
@@ -30,7 +30,7 @@ impl SourceSync {
             }
         }
         if !changed.is_empty() {
-            problems.extend(intake::trial(view, candidate));
+            problems.extend(admit::trial(view, candidate));
         }
         for (one, commands) in changed.into_iter().filter(|_| problems.is_empty()) {
             let mut result = self.propose_each(commands).await;

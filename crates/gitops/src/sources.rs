@@ -10,7 +10,7 @@ use std::{
 use apiserver::{
     CommitFailure, Draft, Failure, Peer, RollbackRequest, WriteRequest, cli_routes::RollbackReport,
 };
-use delivery::{intake::update_source_status, source_policy};
+use delivery::{admit::update_source_status, source_policy};
 use git::{Auth, Mirror, PrivateKey, Reference, Remote};
 use helm::Helm;
 use k8s_openapi::api::core::v1::Secret;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use delivery::{
-    intake::is_news,
+    admit::is_news,
     trailers, units,
     units::{SourceDirectory, Tip},
     unpushed,

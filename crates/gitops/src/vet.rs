@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config::NetworkConfig;
 use controllers::preview::vet;
-use delivery::{intake, intake::admit};
+use delivery::{admit, admit::admit};
 use git::{Bases, Worktree};
 use helm::{Charts, Helm, Network, Store};
 use kinds::{GitSourceSpec, helm::HelmSpec};
@@ -78,7 +78,7 @@ pub fn vet(
         predictions = vet::warnings(&view, &found.wanted, now);
         problems = state.adopt(admit(&view, &found, now)?)?;
     }
-    let kinds = intake::kinds(&view, MAIN_SOURCE, known.manifests());
+    let kinds = admit::kinds(&view, MAIN_SOURCE, known.manifests());
     let manifests = known.manifests().with_custom(&kinds, &mut Default::default());
     let charts = known.charts().map(|folder| format!("{folder}/"));
     let mut left_alone: Vec<String> =

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use delivery::{freeze, intake, intake::Candidate};
+use delivery::{admit, admit::Candidate, freeze};
 use model::{ObjectError, Problem, Timestamp};
 use state::{Command, Outcome, Refusal, View};
 
@@ -79,7 +79,7 @@ impl CommitSync {
         }
         if self.step == Step::Validate {
             if candidate.problems.is_empty() {
-                let commands = intake::admit(view, candidate, now)?;
+                let commands = admit::admit(view, candidate, now)?;
                 let parts = commands.iter().filter(|command| matches!(command, Command::Adopt(_)));
                 self.parts = parts.cloned().collect();
                 // The commands have the objects now, and a large commit has many.
@@ -89,7 +89,7 @@ impl CommitSync {
                 self.step = Step::Apply;
             } else {
                 let problems = candidate.problems.clone();
-                let record = intake::refuse(view, candidate, problems, now)?;
+                let record = admit::refuse(view, candidate, problems, now)?;
                 self.entries = (!record.is_empty()).then_some(record).into_iter().collect();
                 self.step = Step::End(Verdict::Refused);
             }

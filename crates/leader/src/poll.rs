@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use delivery::{freeze, intake::is_news, source_order, source_policy, units};
+use delivery::{admit::is_news, freeze, source_order, source_policy, units};
 use kinds::{GitSource, GitSourceSpec};
 use model::{CommitId, Object, Timestamp};
 use state::View;

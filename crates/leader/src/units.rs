@@ -6,7 +6,7 @@ use std::{
 };
 
 use delivery::{
-    intake::is_news,
+    admit::is_news,
     source_policy, units,
     units::{Tip, TipOutcome},
 };

@@ -1,5 +1,5 @@
 //! Sends HTTP requests to hosts outside the cluster, through a proxy where one is configured.
-//! Requests inside the cluster use [`ask()`](crate::ask()), which never uses a proxy.
+//! Requests inside the cluster use [`request()`](crate::request()), which never uses a proxy.
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -18,7 +18,9 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::{
-    ask::{Answer, HttpRequestError, RequestLimits, converse, reach, unanswered, unreachable},
+    http_client::{
+        Answer, HttpRequestError, RequestLimits, converse, reach, unanswered, unreachable,
+    },
     proxy::{Proxy, ProxySettings},
 };
 

@@ -1,6 +1,6 @@
 #![expect(clippy::disallowed_methods, reason = "I/O: reads and writes key files, reads the clock")]
 //! Identities: the cluster's CA, the certificates that it signs, the key that signs tokens, tokens
-//! that identity providers have signed, and mutual TLS between all components; also [`ask()`], with
+//! that identity providers have signed, and mutual TLS between all components; also [`request()`], with
 //! which every component sends its requests.
 //!
 //! In: names and key files. Out: certificates, rustls configurations, the [`Identity`] of a peer,
@@ -11,12 +11,12 @@
 //! user, and each O is a group. Hosts outside the cluster are reached by [`ExternalClient`].
 
 mod anchors;
-mod ask;
 mod ca;
 mod external;
 mod files;
 mod frames;
 mod front_proxy;
+mod http_client;
 mod jwt;
 mod name;
 mod proxy;
@@ -30,14 +30,15 @@ mod tls;
 mod unverified;
 
 pub use anchors::{AnchorError, TrustAnchors};
-pub use ask::{
-    Answer, HttpRequestError, RequestLimits, ask, dial, open, post, request_over, send, send_over,
-};
 pub use ca::{Ca, CertifiedKey, Error, Leaf, Request, Terms, Usage, ca_hash, hex};
 pub use external::ExternalClient;
 pub use files::{KeyFiles, private_dir, write_private};
 pub use frames::{read_frame, write_frame};
 pub use front_proxy::{FRONT_PROXY_USER, FrontProxyCa};
+pub use http_client::{
+    Answer, HttpRequestError, RequestLimits, dial, open, post, request, request_over, send,
+    send_over,
+};
 pub use jwt::{TokenKey, TokenVerifier};
 pub use proxy::{Proxy, ProxyError, ProxySettings};
 pub use renewal::Validity;

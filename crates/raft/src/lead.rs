@@ -27,16 +27,16 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A reason to transfer leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Handicap {
+enum TransferReason {
     Full,
     Slow,
 }
 
 /// Why a leader should transfer leadership, if it should.
-fn handicap(is_full: bool, is_slow: bool) -> Option<Handicap> {
+fn transfer_reason(is_full: bool, is_slow: bool) -> Option<TransferReason> {
     match (is_full, is_slow) {
-        (true, _) => Some(Handicap::Full),
-        (false, true) => Some(Handicap::Slow),
+        (true, _) => Some(TransferReason::Full),
+        (false, true) => Some(TransferReason::Slow),
         (false, false) => None,
     }
 }
@@ -141,7 +141,7 @@ pub(super) async fn yield_leadership<M: StateMachine>(inner: Weak<Inner<M>>) {
         // Read before `stand`, so that the loop runs once more after the hold has ended.
         let (votes_from, holds_votes) = (node.0.votes_from, node.0.holds_votes());
         node.0.stand();
-        let found = handicap(is_full, node.0.log.is_slow());
+        let found = transfer_reason(is_full, node.0.log.is_slow());
         if let Some(why) = found.filter(|_| leads && !node.0.alone()) {
             leave(&node, why, before != found).await;
         }
@@ -163,10 +163,10 @@ fn watched<M: StateMachine>(inner: Arc<Inner<M>>) -> Signals {
 }
 
 /// Transfers leadership; logs a failure only if the reason is new.
-async fn leave<M: StateMachine>(node: &RaftNode<M>, why: Handicap, is_new: bool) {
+async fn leave<M: StateMachine>(node: &RaftNode<M>, why: TransferReason, is_new: bool) {
     let handed = match why {
-        Handicap::Full => node.step_down().await,
-        Handicap::Slow => node.pass_on(true).await,
+        TransferReason::Full => node.step_down().await,
+        TransferReason::Slow => node.pass_on(true).await,
     };
     match handed {
         Ok(Some(to)) => {

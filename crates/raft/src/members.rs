@@ -33,7 +33,7 @@ impl<M: StateMachine> RaftNode<M> {
     /// How long each other server has been unreachable; `None` if this server is not the leader,
     /// since only the leader gets responses. A server that never responded is considered
     /// unreachable since this server became the leader.
-    pub fn silence(&self) -> Option<BTreeMap<NodeId, Duration>> {
+    pub fn last_contact(&self) -> Option<BTreeMap<NodeId, Duration>> {
         let led = lock(&self.0.led_since).filter(|_| self.is_leader())?.elapsed();
         let answered = self.answered();
         let others = self.members().into_iter().filter(|member| member.id != self.id());

@@ -24,13 +24,13 @@ use super::{
     disk::{Disk, PRIVATE, private_dir, sync_dir},
     formats,
     keys::Keys,
-    lead,
+    last_contact, lead,
     lease::{VOTE_HOLD_MAX, VoteHolds},
     log::{Log, Options},
     mutex::lock,
     network::{Addresses, Dial, Network},
     node::{Inner, RETRY, RaftNode, stopped},
-    renewal, silence,
+    renewal,
     snapshot::Snapshots,
     state_machine::{AppliedIndex, Digests, Driver, Refusal},
     types::NodeId,
@@ -177,7 +177,7 @@ impl<M: StateMachine> RaftNode<M> {
             }
         });
         let leaving = supervisor::spawn(lead::yield_leadership(Arc::downgrade(&self.0)));
-        let listening = supervisor::spawn(silence::watch(Arc::downgrade(&self.0)));
+        let listening = supervisor::spawn(last_contact::watch(Arc::downgrade(&self.0)));
         let asking = supervisor::spawn(formats::watch(Arc::downgrade(&self.0)));
         let renewing = supervisor::spawn(renewal::watch(Arc::downgrade(&self.0)));
         lock(&self.0.tasks).extend([roles, upkeep, leaving, listening, asking, renewing]);

@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use apiserver::Deed;
+use apiserver::AuditAction;
 use axum::{Extension, extract::ConnectInfo};
 use k8s_openapi::api::core::v1::{Namespace, Node};
 use model::{Key, NodeName, Object};
@@ -27,7 +27,7 @@ pub(super) fn record(
     node: Option<&NodeName>,
     what: String,
     from: Asker,
-) -> Extension<Deed> {
+) -> Extension<AuditAction> {
     let from = from.map(|Extension(ConnectInfo(from))| from.ip().to_canonical().to_string());
     let from = from.unwrap_or_default();
     tracing::info!(event = "trust", what, from, "cluster membership or credentials changed");
@@ -39,7 +39,7 @@ pub(super) fn record(
             tracing::warn!(event = "event not written", %error);
         }
     });
-    Extension(Deed(what))
+    Extension(AuditAction(what))
 }
 
 /// The Event for an action. If it concerns no node, it is attached to the system namespace.

@@ -55,7 +55,7 @@ impl Prometheus {
             .header(header::HOST, &self.address)
             .body(Bytes::new())
             .map_err(|e| e.to_string())?;
-        let answer = pki::ask(None, &self.address, request, LIMITS).await;
+        let answer = pki::request(None, &self.address, request, LIMITS).await;
         let answer = answer.map_err(|e| format!("Prometheus at {}: {e}", self.address))?;
         let status = answer.status;
         let body = answer.body().map_err(|e| format!("Prometheus at {}: {e}", self.address))?;

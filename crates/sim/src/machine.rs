@@ -13,7 +13,7 @@ use agent_core::{
         probe::{Kind, Outcome},
         state::{Container, Exit, Sandbox, State},
     },
-    runtime::{Error, FoundImage, MachinePod, Make},
+    runtime::{ContainerRequest, Error, FoundImage, RuntimePod},
 };
 use model::Timestamp;
 
@@ -59,7 +59,7 @@ pub(super) struct Machine {
     pub(super) boot: u64,
     /// Whether the container runtime is unresponsive.
     pub(super) hangs: bool,
-    pods: BTreeMap<String, MachinePod>,
+    pods: BTreeMap<String, RuntimePod>,
     images: BTreeSet<String>,
     /// The image and name of each container.
     made: BTreeMap<String, (String, String)>,
@@ -79,12 +79,12 @@ impl Machine {
     }
 
     /// Lists all pods on the machine.
-    pub(super) fn list(&self) -> Result<BTreeMap<String, MachinePod>, Error> {
+    pub(super) fn list(&self) -> Result<BTreeMap<String, RuntimePod>, Error> {
         if self.hangs { Err(no_response()) } else { Ok(self.pods.clone()) }
     }
 
     /// Finds one pod.
-    pub(super) fn look(&self, uid: &str) -> Result<Option<Box<MachinePod>>, Error> {
+    pub(super) fn look(&self, uid: &str) -> Result<Option<Box<RuntimePod>>, Error> {
         if self.hangs {
             return Err(no_response());
         }
@@ -119,7 +119,7 @@ impl Machine {
         want: &Assignment,
         step: &Step,
         ip: Option<Ipv4Addr>,
-        make: Option<&Make>,
+        make: Option<&ContainerRequest>,
         now: Timestamp,
         behaviour: &Behaviour,
     ) -> (Result<Option<String>, Error>, Option<Ending>) {
@@ -187,12 +187,12 @@ impl Machine {
             }
             (other, _) => Err(Error::Refused(format!("{other:?} is not a machine step"))),
         };
-        let left = |f: &MachinePod| f.sandbox.is_some() || !f.containers.is_empty() || f.directory;
+        let left = |f: &RuntimePod| f.sandbox.is_some() || !f.containers.is_empty() || f.directory;
         self.pods.retain(|_, found| left(found));
         (result.map(|()| None), ending)
     }
 
-    fn found(&mut self, want: &Assignment) -> &mut MachinePod {
+    fn found(&mut self, want: &Assignment) -> &mut RuntimePod {
         let found = self.pods.entry(want.uid.clone()).or_default();
         found.key = Some(want.key.clone());
         found.grace = Some(want.grace);
@@ -226,7 +226,7 @@ impl Machine {
     /// long as it does not run.
     fn examine_address(&mut self, uid: &str) {
         let Some(ip) = self.pods.get(uid).and_then(|found| found.claimed) else { return };
-        let holds = |(other, found): &(&String, &MachinePod)| {
+        let holds = |(other, found): &(&String, &RuntimePod)| {
             let runs = found.sandbox.as_ref().is_some_and(|sandbox| sandbox.state.is_running());
             *other != uid && found.claimed == Some(ip) && (runs || !self.late.contains(*other))
         };
@@ -240,7 +240,7 @@ impl Machine {
     fn create_container(
         &mut self,
         want: &Assignment,
-        make: &Make,
+        make: &ContainerRequest,
         now: Timestamp,
     ) -> Result<(), Error> {
         let Some(spec) = want.container(&make.name) else {

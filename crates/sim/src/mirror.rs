@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use delivery::{
-    intake,
+    admit,
     repository::{FileMerge, GitCommit, Repository, RepositoryError, RepositoryView},
 };
 use model::{CommitId, FileChanges, FileSource, Key};
@@ -181,9 +181,9 @@ impl Repository for Mirror<'_> {
     ) -> Result<Option<FileChanges>, RepositoryError> {
         let (tree, directory) = (self.tree(commit)?.clone(), self.directory());
         let (manifests, layout) = self.world.render(&tree, &directory);
-        let kinds = intake::kinds(self.view, self.source, &manifests);
+        let kinds = admit::kinds(self.view, self.source, &manifests);
         let repository = edit::Repository {
-            options: &intake::options(self.view, self.source),
+            options: &admit::options(self.view, self.source),
             kinds: &kinds,
             root: &directory,
             find: &|path| in_memory(&tree).find(path),

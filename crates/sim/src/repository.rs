@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use delivery::{intake::Facts, purpose::REVERT_TRAILER, storage::restoration::History};
+use delivery::{admit::Facts, purpose::REVERT_TRAILER, storage::restoration::History};
 use kinds::CommitSpec;
 use leader::StatusCommit;
 use model::{CommitId, Timestamp, fnv1a, fnv1a_from};

@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use delivery::{
+    admit,
+    admit::Candidate,
     blocked,
     blocked::Obstacle,
-    failure, intake,
-    intake::Candidate,
+    failure,
     repository::Repository as _,
     rollback,
     rollback::{RevertError, Rollback},
@@ -30,7 +31,7 @@ use super::{
 /// All problems for which a candidate would be rejected.
 pub(super) fn problems_of(view: &View, candidate: &Candidate) -> Vec<Problem> {
     if candidate.problems.is_empty() {
-        intake::trial(view, candidate)
+        admit::trial(view, candidate)
     } else {
         candidate.problems.clone()
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use delivery::{blocked::Obstacle, intake::Candidate, rollback::Rollback};
+use delivery::{admit::Candidate, blocked::Obstacle, rollback::Rollback};
 use k8s_openapi::api::core::v1::Pod;
 use model::{CommitId, CommitName, Key};
 use render::Manifests;

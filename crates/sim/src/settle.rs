@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use delivery::{intake::is_news, rollback, source_order::waits_for, unpushed};
+use delivery::{admit::is_news, rollback, source_order::waits_for, unpushed};
 use k8s_openapi::api::core::v1::Pod;
 use kinds::{Commit, CommitState, GitSource, RolloutState};
 use leader::ServerFacts;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use controllers::{recall::PreviousCluster, survivors::Patience};
-use delivery::{drift, intake, intake::Candidate, rebuild, trailers};
+use delivery::{admit, admit::Candidate, drift, rebuild, trailers};
 use kinds::GitSourceSpec;
 use leader::{CommitSync, CommitSyncWork, RepairWork, Tip, Verdict, poll_after};
 use model::{CommitId, Key};
@@ -136,7 +136,7 @@ impl World {
             Ok(tip) => (Some(tip), Ok(())),
             Err((reason, message)) => (None, Err((*reason, message.clone()))),
         };
-        match intake::update_source_status(&view, source, &spec, tip, look, now) {
+        match admit::update_source_status(&view, source, &spec, tip, look, now) {
             Ok(Some(command)) => drop(self.propose(vec![command])),
             Ok(None) => {}
             Err(error) => self.fail(format!("cannot update the source status: {error}")),
@@ -256,11 +256,11 @@ impl World {
         let combined = self.for_source(view, source, |git| trailers::combine(git, tip)).ok()?;
         (facts.trailers, facts.per_commit) = (combined.trailers, combined.per_commit);
         if matches!(reading, Reading::Again) {
-            intake::again(&mut facts);
+            admit::again(&mut facts);
         }
         let tree = self.repository.get(commit)?.tree.clone();
         let (found, _) = self.render(&tree, &spec.path);
-        let mut candidate = intake::candidate(view, &spec, facts, &found, None, Vec::new());
+        let mut candidate = admit::candidate(view, &spec, facts, &found, None, Vec::new());
         let Ok(()) = delivery::storage::restoration::note(view, &mut candidate, &self.repository);
         Some(candidate)
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use delivery::{
-    intake::is_news,
+    admit::is_news,
     units,
     units::{SourceDirectory, Tip},
     unpushed,

@@ -25,7 +25,7 @@ use crate::{
         restart::whole_pod_since,
         state::{Image, State, Stopping},
     },
-    runtime::{MachinePod, Make},
+    runtime::{ContainerRequest, RuntimePod},
     status,
 };
 
@@ -366,7 +366,8 @@ impl Pods {
                     Some(Image::Present { user, .. }) => user.clone(),
                     _ => String::new(),
                 };
-                make = Some(Make { name, attempt, backoff, sandbox, target, image_user });
+                make =
+                    Some(ContainerRequest { name, attempt, backoff, sandbox, target, image_user });
             }
             Step::StartContainer { name, .. } => {
                 post_start = want.container(name).and_then(|c| c.post_start.clone());
@@ -482,7 +483,7 @@ impl Pods {
 }
 
 /// The last log lines of a failed container, if its status does not show them.
-fn last_lines(want: &Assignment, found: &MachinePod, name: &str) -> Option<String> {
+fn last_lines(want: &Assignment, found: &RuntimePod, name: &str) -> Option<String> {
     if want.container(name).is_none_or(|spec| spec.message_from_logs) {
         return None;
     }

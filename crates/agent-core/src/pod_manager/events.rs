@@ -22,7 +22,7 @@ use crate::{
         probe::{Action, Kind, Outcome},
         registry::Login,
     },
-    runtime::{Error, FoundImage, MachinePod, Make},
+    runtime::{ContainerRequest, Error, FoundImage, RuntimePod},
 };
 
 /// The facts of the node that its pods depend on.
@@ -50,7 +50,7 @@ pub enum Event {
         /// The number from [`Effect::List`] or [`Effect::Connect`].
         sequence: u64,
         /// The pods on the machine, by uid.
-        result: Result<BTreeMap<String, MachinePod>, Error>,
+        result: Result<BTreeMap<String, RuntimePod>, Error>,
     },
     /// A server has received the agent's heartbeat with this time of the agent's clock. An agent
     /// that knows such a time from before its start sends this event first.
@@ -70,7 +70,7 @@ pub enum Event {
         /// A warning, or the error of the step.
         result: Result<Option<String>, Error>,
         /// The pod's state now.
-        found: Result<Option<Box<MachinePod>>, Error>,
+        found: Result<Option<Box<RuntimePod>>, Error>,
     },
     /// The agent searched for an image on the node, or pulled it.
     Image {
@@ -151,7 +151,7 @@ pub enum Effect {
         /// The address for a new sandbox.
         ip: Option<Ipv4Addr>,
         /// The container to create.
-        make: Option<Make>,
+        make: Option<ContainerRequest>,
         /// The hook to run when the container was started.
         post_start: Option<Action>,
         /// The pod's address.

@@ -34,7 +34,7 @@ pub use self::{
 use model::{Key, Objects, Timestamp, fencing::FENCE_SECONDS};
 
 use self::{events::is_start, record::Pod};
-use super::runtime::{Error, FoundImage, MachinePod};
+use super::runtime::{Error, FoundImage, RuntimePod};
 use crate::{
     Step,
     node_status::eviction::Eviction,
@@ -284,7 +284,7 @@ impl Pods {
     fn on_listed(
         &mut self,
         sequence: u64,
-        result: Result<BTreeMap<String, MachinePod>, Error>,
+        result: Result<BTreeMap<String, RuntimePod>, Error>,
         now: Timestamp,
     ) -> Vec<Effect> {
         let mut out = vec![];
@@ -361,7 +361,7 @@ impl Pods {
         uid: &str,
         step: Option<&Step>,
         result: Result<Option<String>, Error>,
-        found: Result<Option<Box<MachinePod>>, Error>,
+        found: Result<Option<Box<RuntimePod>>, Error>,
         now: Timestamp,
     ) -> Vec<Effect> {
         let mut out = vec![];
@@ -567,7 +567,7 @@ impl Pods {
 }
 
 /// The name of the container that was created while the sandbox started.
-fn created_early(found: &MachinePod) -> Option<String> {
+fn created_early(found: &RuntimePod) -> Option<String> {
     let is_new = |list: &[Container]| list.last().is_some_and(|c| c.state == State::Created);
     found.containers.iter().find(|(_, list)| is_new(list)).map(|(name, _)| name.clone())
 }

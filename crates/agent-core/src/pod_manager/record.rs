@@ -21,7 +21,7 @@ use crate::{
         probe::{Kind, State as ProbeState},
         state::State,
     },
-    runtime::MachinePod,
+    runtime::RuntimePod,
 };
 
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(super) struct Pod {
     pub(super) object: Option<Object>,
     pub(super) want: Option<Arc<Assignment>>,
     pub(super) want_ips: Addresses,
-    pub(super) found: MachinePod,
+    pub(super) found: RuntimePod,
     pub(super) memory: Memory,
     pub(super) status: Option<PodStatus>,
     pub(super) reported: Option<PodStatus>,
@@ -85,7 +85,7 @@ impl Pod {
             object: None,
             want: None,
             want_ips: Addresses::default(),
-            found: MachinePod::default(),
+            found: RuntimePod::default(),
             memory: Memory::default(),
             status: None,
             reported: None,
@@ -225,7 +225,7 @@ impl Pod {
     pub(super) fn see(
         &mut self,
         uid: &str,
-        found: MachinePod,
+        found: RuntimePod,
         objects: &Objects,
         settings: &Settings,
     ) {

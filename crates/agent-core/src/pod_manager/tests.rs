@@ -14,7 +14,7 @@ use crate::{
         files::PodDns,
         state::{Container, Exit, Sandbox, State},
     },
-    runtime::Make,
+    runtime::ContainerRequest,
 };
 
 /// More effects than any test needs: a driver that never stops is a bug.
@@ -22,7 +22,7 @@ const EFFECTS_MAX: usize = 5_000;
 
 #[derive(Default)]
 struct Machine {
-    pods: BTreeMap<String, MachinePod>,
+    pods: BTreeMap<String, RuntimePod>,
     made: u32,
     /// Docker is not responding.
     hangs: bool,
@@ -33,7 +33,7 @@ struct Machine {
 }
 
 impl Machine {
-    fn found(&mut self, want: &Assignment) -> &mut MachinePod {
+    fn found(&mut self, want: &Assignment) -> &mut RuntimePod {
         let found = self.pods.entry(want.uid.clone()).or_default();
         found.key = Some(want.key.clone());
         found.grace = Some(want.grace);
@@ -45,7 +45,7 @@ impl Machine {
         want: &Assignment,
         step: &Step,
         ip: Option<Ipv4Addr>,
-        make: Option<&Make>,
+        make: Option<&ContainerRequest>,
         now: Timestamp,
     ) {
         self.made += 1;
@@ -114,11 +114,11 @@ impl Machine {
             other => panic!("not for the machine: {other:?}"),
         };
         self.deeds.push(deed);
-        let left = |f: &MachinePod| f.sandbox.is_some() || !f.containers.is_empty() || f.directory;
+        let left = |f: &RuntimePod| f.sandbox.is_some() || !f.containers.is_empty() || f.directory;
         self.pods.retain(|_, found| left(found));
     }
 
-    fn create(&mut self, want: &Assignment, make: &Make, now: Timestamp) -> String {
+    fn create(&mut self, want: &Assignment, make: &ContainerRequest, now: Timestamp) -> String {
         let name = &want.key.name;
         let image = want.container(&make.name).unwrap().image.clone();
         let list = self.found(want).containers.entry(make.name.clone()).or_default();
@@ -438,7 +438,7 @@ fn pod_follows_the_condition_of_its_readiness_gate() {
 #[test]
 fn pod_of_which_only_a_directory_is_left_is_reported_under_its_name() {
     let mut node = Node::new();
-    node.machine.pods.insert("u1".into(), MachinePod { directory: true, ..MachinePod::default() });
+    node.machine.pods.insert("u1".into(), RuntimePod { directory: true, ..RuntimePod::default() });
     node.rest();
     let mut db = pod("db", "u1");
     node.desire(slice::from_ref(&db)).rest();
@@ -530,7 +530,7 @@ fn pod_with_a_stuck_container_keeps_its_status_and_blocks_no_other_pod() {
     node.desire(&[pod("stuck", "u1")]).rest();
     let before = node.reports["stuck"].clone();
     let whole = node.machine.pods["u1"].clone();
-    let half = MachinePod { unknown: true, key: whole.key.clone(), ..MachinePod::default() };
+    let half = RuntimePod { unknown: true, key: whole.key.clone(), ..RuntimePod::default() };
     node.machine.pods.insert("u1".into(), half);
     node.wait(RELIST.as_secs().cast_signed());
     node.desire(&[pod("stuck", "u1"), pod("new", "u2")]).rest();

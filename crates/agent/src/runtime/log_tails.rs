@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::{pod::state::State, runtime::MachinePod};
+use agent_core::{pod::state::State, runtime::RuntimePod};
 use futures_util::StreamExt;
 
 use super::engine::{LogOptions, StreamService};
@@ -26,7 +26,7 @@ pub(super) struct LogTails(Arc<Mutex<BTreeMap<String, String>>>);
 
 impl LogTails {
     /// Adds the last log lines to the containers of a pod that failed without a message.
-    pub(super) async fn fill(&self, engine: &impl StreamService, found: &mut MachinePod) {
+    pub(super) async fn fill(&self, engine: &impl StreamService, found: &mut RuntimePod) {
         for container in found.containers.values_mut().flatten() {
             let State::Exited(exit) = &mut container.state else { continue };
             if exit.code != 0 && exit.message.is_empty() && exit.error.is_empty() {

@@ -12,7 +12,7 @@ use agent_core::{
         sandbox::{NetworkMode, Users},
         state::{State, labels},
     },
-    runtime::{Error, MachinePod, Make},
+    runtime::{ContainerRequest, Error, RuntimePod},
 };
 use futures_util::StreamExt;
 use replication::Manager;
@@ -103,7 +103,7 @@ impl<E: ContainerEngine> PodRuntime<E> {
     }
 
     /// All pods that have containers or files on the node, by uid; with `uid`, only that pod.
-    pub async fn list(&self, uid: Option<&str>) -> Result<BTreeMap<String, MachinePod>, Error> {
+    pub async fn list(&self, uid: Option<&str>) -> Result<BTreeMap<String, RuntimePod>, Error> {
         let containers = self.engine.list(uid).await?;
         let count = containers.len();
         let inspect = |c: ContainerRef| async move { (c.pod_uid, self.find(&c.id).await) };
@@ -190,7 +190,11 @@ impl<E: ContainerEngine> PodRuntime<E> {
     }
 
     /// Creates a container that joins the sandbox.
-    pub async fn create_container(&self, want: &Assignment, make: &Make) -> Result<(), Error> {
+    pub async fn create_container(
+        &self,
+        want: &Assignment,
+        make: &ContainerRequest,
+    ) -> Result<(), Error> {
         self.reset_replica(want, make).await?;
         let mounts = self.volumes.prepare_mounts(want, make).await?;
         failpoint::reached("after-container-files");
@@ -203,7 +207,7 @@ impl<E: ContainerEngine> PodRuntime<E> {
     }
 
     /// Returns a replica to its empty state before the first of its containers is created.
-    async fn reset_replica(&self, want: &Assignment, make: &Make) -> Result<(), Error> {
+    async fn reset_replica(&self, want: &Assignment, make: &ContainerRequest) -> Result<(), Error> {
         let manager = self.replication.as_ref().filter(|all| all.port_of(&want.uid).is_some());
         let may_be_first = want
             .init

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use agent_core::{
     network::ipam::Addresses,
     pod::state::{Container, Sandbox, State, labels},
-    runtime::MachinePod,
+    runtime::RuntimePod,
 };
 use k8s_openapi::api::core::v1::Pod;
 use model::Key;
@@ -15,7 +15,7 @@ use crate::network::veth::Interfaces;
 
 /// Adds an inspected sandbox or container to its pod.
 pub(super) fn add_container(
-    pods: &mut BTreeMap<String, MachinePod>,
+    pods: &mut BTreeMap<String, RuntimePod>,
     container: ContainerInfo,
     interfaces: &Interfaces,
     volumes: &PodVolumes,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io, path::PathBuf};
 use agent_core::{
     Assignment,
     pod::security::{Profile, Security},
-    runtime::{Error, MachinePod, Make},
+    runtime::{ContainerRequest, Error, RuntimePod},
     storage::volumes::Source,
 };
 
@@ -27,7 +27,7 @@ impl PodVolumes {
     pub(super) async fn list(
         &self,
         uid: Option<&str>,
-    ) -> Result<BTreeMap<String, MachinePod>, Error> {
+    ) -> Result<BTreeMap<String, RuntimePod>, Error> {
         let wanted = uid.map(str::to_owned);
         let volumes = self
             .blocking(move |disk| match wanted {
@@ -35,7 +35,7 @@ impl PodVolumes {
                 Some(uid) => Ok(disk.pod(&uid)?.into_iter().map(|v| (uid.clone(), v)).collect()),
             })
             .await?;
-        let found = |volumes| MachinePod { directory: true, volumes, ..MachinePod::default() };
+        let found = |volumes| RuntimePod { directory: true, volumes, ..RuntimePod::default() };
         Ok(volumes.into_iter().map(|(uid, volumes)| (uid, found(volumes))).collect())
     }
 
@@ -67,7 +67,7 @@ impl PodVolumes {
     pub(super) async fn prepare_mounts(
         &self,
         want: &Assignment,
-        make: &Make,
+        make: &ContainerRequest,
     ) -> Result<Vec<ContainerMount>, Error> {
         let (mut want, make) = (want.clone(), make.clone());
         nfs::choose_versions(&mut want, &make.name).await;
@@ -116,7 +116,11 @@ impl PodVolumes {
 }
 
 /// All mounts of one container.
-fn mounts(disk: &Disk, want: &Assignment, make: &Make) -> io::Result<Vec<ContainerMount>> {
+fn mounts(
+    disk: &Disk,
+    want: &Assignment,
+    make: &ContainerRequest,
+) -> io::Result<Vec<ContainerMount>> {
     let spec = want.container(&make.name).ok_or_else(|| io::Error::other("no such container"))?;
     let bind = |source: PathBuf, target: &str, read_only: bool, propagation: &'static str| {
         ContainerMount::Bind { source, target: target.to_owned(), read_only, propagation }

@@ -119,7 +119,7 @@ impl Servers {
             let request = Request::builder().method(method.clone()).uri(path);
             let request = request.header(CONTENT_TYPE, "application/json").body(body.clone());
             let request = request.map_err(|e| Error::Refused(format!("{path:?}: {e}")))?;
-            let answer = pki::ask(Some(tls), address, request, LIMITS).await;
+            let answer = pki::request(Some(tls), address, request, LIMITS).await;
             let answer = answer.and_then(|answer| Ok((answer.status, answer.body()?)));
             let value = |reply: &[u8]| serde_json::from_slice::<Value>(reply).unwrap_or_default();
             match answer {

@@ -27,7 +27,7 @@ pub trait WebhookCaller: Send + Sync {
     fn call<'a>(
         &'a self,
         client: &'a WebhookClientConfig,
-        question: &'a Value,
+        review: &'a Value,
         limit: Duration,
     ) -> BoxFuture<'a, Result<Value, String>>;
 }
@@ -93,10 +93,10 @@ async fn change(
 ) -> Result<bool, Veto> {
     let before = review.object.clone();
     let write = Write { new: before.as_ref().or(write.new), ..*write };
-    let Some((question, consent)) = ask(caller, hook, &write, bits).await? else {
+    let Some((review, consent)) = ask(caller, hook, &write, bits).await? else {
         return Ok(false);
     };
-    let mut object = hook.patched(&write, &question, &consent)?;
+    let mut object = hook.patched(&write, &review, &consent)?;
     if let Some((changed, new)) = object.take_if(|o| is_converted(&write, o)).zip(write.new) {
         let back = convert_one(caller, write.info, new.api_version(), changed, bits).await;
         object = Some(back.map_err(Veto::Unanswered)?);
@@ -120,11 +120,10 @@ pub async fn validate(
     bits: u128,
 ) -> Result<Vec<String>, Veto> {
     let hooks = webhooks::validating(write.view);
-    let questions = hooks.iter().enumerate();
-    let questions =
-        questions.map(|(i, hook)| ask(caller, hook, write, bits.wrapping_add(i as u128)));
+    let reviews = hooks.iter().enumerate();
+    let reviews = reviews.map(|(i, hook)| ask(caller, hook, write, bits.wrapping_add(i as u128)));
     let mut warnings = Vec::new();
-    for answer in join_all(questions).await {
+    for answer in join_all(reviews).await {
         warnings.extend(answer?.into_iter().flat_map(|(_, consent)| consent.warnings));
     }
     Ok(warnings)
@@ -139,9 +138,9 @@ async fn ask(
     bits: u128,
 ) -> Result<Option<(Value, Consent)>, Veto> {
     let uid = uid(bits);
-    let Some(mut question) = hook.question(write, &uid)? else { return Ok(None) };
+    let Some(mut review) = hook.review(write, &uid)? else { return Ok(None) };
     if write.info.conversion().is_some() {
-        let request = &mut question["request"];
+        let request = &mut review["request"];
         let part = |name: &str| request["kind"][name].as_str().unwrap_or_default();
         let to = format!("{}/{}", part("group"), part("version"));
         for (field, object) in [("object", write.new), ("oldObject", write.old)] {
@@ -151,8 +150,8 @@ async fn ask(
         }
     }
     let limit = Duration::from_secs(hook.timeout_seconds());
-    let answer = caller.call(hook.client(), &question, limit).await;
-    Ok(Some((question, hook.verdict(&uid, answer)?)))
+    let answer = caller.call(hook.client(), &review, limit).await;
+    Ok(Some((review, hook.verdict(&uid, answer)?)))
 }
 
 /// Random bits in the form of a UUID.

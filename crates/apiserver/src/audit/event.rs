@@ -86,7 +86,7 @@ pub(super) struct RequestBody {
 /// An effect of a request that its path and body do not show, such as which node joined. Stored in
 /// the response extensions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Deed(pub String);
+pub struct AuditAction(pub String);
 
 /// The details of the response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -96,7 +96,7 @@ pub(super) struct ResponseDetails {
     pub(super) failure: Option<FailureReason>,
     /// The authorization decision.
     pub(super) decision: Option<Decision>,
-    pub(super) deed: Option<Deed>,
+    pub(super) deed: Option<AuditAction>,
 }
 
 impl RequestFacts {
@@ -141,7 +141,7 @@ impl ResponseDetails {
             code: response.status().as_u16(),
             failure: extensions.get::<FailureReason>().cloned(),
             decision: extensions.get::<Decision>().cloned(),
-            deed: extensions.get::<Deed>().cloned(),
+            deed: extensions.get::<AuditAction>().cloned(),
         }
     }
 }
@@ -207,7 +207,7 @@ pub(super) fn event(
         notes.insert("authorization.k8s.io/decision".to_owned(), word.into());
         notes.insert("authorization.k8s.io/reason".to_owned(), decision.reason.as_str().into());
     }
-    if let Some(Deed(deed)) = answer.and_then(|answer| answer.deed.as_ref()) {
+    if let Some(AuditAction(deed)) = answer.and_then(|answer| answer.deed.as_ref()) {
         notes.insert("mainstay.io/deed".to_owned(), deed.as_str().into());
     }
     if !notes.is_empty() {

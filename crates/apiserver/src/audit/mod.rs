@@ -27,7 +27,7 @@ use axum::{
 };
 use futures_util::FutureExt;
 
-pub use event::{AuditLevel, Deed};
+pub use event::{AuditAction, AuditLevel};
 pub use file::{Audit, AuditSettings};
 
 use self::event::{RequestBody, RequestFacts, ResponseDetails, Stage};

@@ -12,7 +12,7 @@ use tower::ServiceExt;
 
 use super::{
     Audit, AuditLevel, AuditSettings,
-    event::{Deed, RequestBody, RequestFacts, ResponseDetails, Stage, event},
+    event::{AuditAction, RequestBody, RequestFacts, ResponseDetails, Stage, event},
 };
 use crate::{
     Peer, RequestInfo, User,
@@ -481,7 +481,7 @@ async fn handler_panic_returns_500_and_is_audited() {
 /// This event shows who was given the cluster's keys.
 #[test]
 fn handler_supplied_action_is_recorded_as_an_annotation() {
-    let deed = Some(Deed("a server joined with token abcdef".into()));
+    let deed = Some(AuditAction("a server joined with token abcdef".into()));
     let answer = ResponseDetails { deed, ..answer(200) };
     let event =
         event(&RequestFacts::default(), None, Some(&answer), AuditLevel::Metadata, END, ENDED_AT)

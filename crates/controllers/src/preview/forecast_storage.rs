@@ -47,7 +47,7 @@ impl TrialStorage {
         self.state.view()
     }
 
-    /// Creates or updates an object. An object that State rejects is skipped; `intake` reports why.
+    /// Creates or updates an object. An object that State rejects is skipped; `admit` reports why.
     pub(super) fn put(&mut self, object: &Object) {
         let kinds = self.view().kinds();
         let next = match self.view().object(object.key()) {

@@ -1,4 +1,4 @@
-use delivery::{candidate::Candidate, freeze, intake, source_order};
+use delivery::{admit, candidate::Candidate, freeze, source_order};
 use expect_test::expect;
 use kinds::CommitState;
 use model::{CommitName, Timestamp};
@@ -62,7 +62,7 @@ fn waits(world: &mut World) {
 }
 
 fn is_news(world: &World) -> bool {
-    intake::is_news(world.view(), "team", &id('c'), world.now)
+    admit::is_news(world.view(), "team", &id('c'), world.now)
 }
 
 fn is_due(world: &World) -> bool {

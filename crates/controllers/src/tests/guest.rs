@@ -1,8 +1,9 @@
 use std::collections::BTreeSet;
 
 use delivery::{
+    admit,
     candidate::{Candidate, Facts},
-    intake, rollback, source_order, unpushed,
+    rollback, source_order, unpushed,
 };
 use expect_test::{Expect, expect};
 use kinds::{Commit, CommitSpec, CommitState, GitSource, GitSourceSpec, RevertState};
@@ -95,7 +96,7 @@ fn with_parents(
         trailers: trailers.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
         seen_at: world.now,
     };
-    intake::candidate(world.view(), &spec_of(world), facts, &manifests, None, Vec::new())
+    admit::candidate(world.view(), &spec_of(world), facts, &manifests, None, Vec::new())
 }
 
 pub(super) fn problems(candidate: &Candidate) -> String {
@@ -109,7 +110,7 @@ fn check(spec: serde_json::Value, files: &[(&str, &str)], expect: Expect) {
 
 pub(super) fn take(world: &mut World, candidate: &Candidate) {
     assert_eq!(problems(candidate), "");
-    let commands = intake::admit(world.view(), candidate, world.now).unwrap();
+    let commands = admit::admit(world.view(), candidate, world.now).unwrap();
     done(world, commands);
 }
 
@@ -260,7 +261,7 @@ fn object_can_belong_to_only_one_source() {
     );
     // State decides in the end, as two sources may be read at the same time.
     let forced = Candidate { problems: Vec::new(), deletes: Vec::new(), ..second };
-    let commands = intake::admit(world.view(), &forced, world.now).unwrap();
+    let commands = admit::admit(world.view(), &forced, world.now).unwrap();
     let outcomes = world.apply(commands);
     assert!(matches!(outcomes[..], [Outcome::Refused(_)]), "{outcomes:?}");
 }
@@ -329,7 +330,7 @@ fn source_ready_condition_reflects_its_latest_commit() {
     let condition = ready(&world);
     assert!(condition.starts_with("False DeadlineExceeded"), "{condition}");
     let bad = candidate(&world, "team", 'c', &[("web.yaml", "kind: Deployment\n")]);
-    let commands = intake::refuse(world.view(), &bad, bad.problems.clone(), world.now).unwrap();
+    let commands = admit::refuse(world.view(), &bad, bad.problems.clone(), world.now).unwrap();
     done(&mut world, commands);
     world.settle();
     let condition = ready(&world);
@@ -337,7 +338,7 @@ fn source_ready_condition_reflects_its_latest_commit() {
         condition.starts_with("False Refused: ccccccc was rejected: web.yaml:1"),
         "{condition}"
     );
-    let is_news = |commit: &CommitId| intake::is_news(world.view(), "team", commit, world.now);
+    let is_news = |commit: &CommitId| admit::is_news(world.view(), "team", commit, world.now);
     assert!(!is_news(&bad.commit));
     assert!(is_news(&CommitId::parse(&"d".repeat(40)).unwrap()));
     let nothing = candidate(&world, "team", 'd', &[("a.yaml", MAP), ("web.yaml", "")]);
@@ -353,7 +354,7 @@ fn commit_is_revalidated_when_source_policy_or_rbac_changes() {
     let url = "https://example.org/team.git";
     let mut world = world(json!({ "url": url }));
     let first = candidate(&world, "team", 'b', &[("a.yaml", MAP)]);
-    let is_news = |world: &World| intake::is_news(world.view(), "team", &first.commit, world.now);
+    let is_news = |world: &World| admit::is_news(world.view(), "team", &first.commit, world.now);
     let says = |world: &mut World, spec: serde_json::Value| {
         let mut source = world.view().get::<GitSource>("", "team").unwrap().clone();
         source.spec = serde_json::from_value(spec).unwrap();
@@ -368,8 +369,8 @@ fn commit_is_revalidated_when_source_policy_or_rbac_changes() {
     let judge = |world: &mut World| {
         let again = candidate(world, "team", 'b', &[("a.yaml", MAP)]);
         let commands = match again.problems.is_empty() {
-            true => intake::admit(world.view(), &again, world.now),
-            false => intake::refuse(world.view(), &again, again.problems.clone(), world.now),
+            true => admit::admit(world.view(), &again, world.now),
+            false => admit::refuse(world.view(), &again, again.problems.clone(), world.now),
         };
         done(world, commands.unwrap());
         world.settle();
@@ -389,9 +390,9 @@ fn commit_is_revalidated_when_source_policy_or_rbac_changes() {
     assert_eq!(judge(&mut world), "True Healthy: 0 workloads are ready");
     let more = [("a.yaml", MAP), ("b.yaml", "apiVersion: v1\nkind: Pod\n")];
     let refused = candidate(&world, "team", 'c', &more);
-    let commands = intake::refuse(world.view(), &refused, Vec::new(), world.now).unwrap();
+    let commands = admit::refuse(world.view(), &refused, Vec::new(), world.now).unwrap();
     done(&mut world, commands);
-    let is_news = |world: &World| intake::is_news(world.view(), "team", &refused.commit, world.now);
+    let is_news = |world: &World| admit::is_news(world.view(), "team", &refused.commit, world.now);
     assert!(!is_news(&world));
     let role = json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role",
@@ -508,7 +509,7 @@ fn a_failed_rollout_of_another_source_is_rolled_back_once() {
         condition.ends_with("rolled back by 9999999, which has not been pushed yet"),
         "{condition}"
     );
-    assert!(!intake::is_news(world.view(), "team", &id('c'), world.now));
+    assert!(!admit::is_news(world.view(), "team", &id('c'), world.now));
     assert_eq!(world.get_commit('a').status.state, CommitState::Healthy);
     let push = unpushed::next_push(world.view(), "team").unwrap();
     let branch = format!("mainstay/revert/team.{}", id('c'));
@@ -534,7 +535,7 @@ fn previously_failed_content_is_refused_without_a_retry_trailer() {
         problem.starts_with("has the same content as ccccccc, whose rollout failed"),
         "{problem}"
     );
-    let commands = intake::refuse(world.view(), &again, again.problems.clone(), world.now).unwrap();
+    let commands = admit::refuse(world.view(), &again, again.problems.clone(), world.now).unwrap();
     done(&mut world, commands);
     let main = candidate(&world, MAIN_SOURCE, 'd', &files);
     assert!(main.repeats.is_none(), "it failed as the team's");
@@ -559,12 +560,12 @@ fn editing_a_source_does_not_reapply_its_failed_commit() {
     source.spec.interval_seconds = Some(7);
     let (object, expect) = (Object::of(&source).unwrap(), Expects::Any);
     done(&mut world, vec![Command::Write(vec![Op::Put { object, expect, part: Part::Main }])]);
-    assert!(intake::is_news(world.view(), "team", &id('c'), world.now));
+    assert!(admit::is_news(world.view(), "team", &id('c'), world.now));
     let again = candidate(&world, "team", 'c', &[("web.yaml", &web("web:2"))]);
-    let commands = intake::refuse(world.view(), &again, again.problems.clone(), world.now).unwrap();
+    let commands = admit::refuse(world.view(), &again, again.problems.clone(), world.now).unwrap();
     done(&mut world, commands);
     world.settle();
-    assert!(!intake::is_news(world.view(), "team", &id('c'), world.now));
+    assert!(!admit::is_news(world.view(), "team", &id('c'), world.now));
     assert!(world.view().commit(&named('c')).unwrap().status.failure.is_some());
     assert!(unpushed::next_push(world.view(), "team").is_some(), "its revert is still due");
 }
@@ -781,15 +782,8 @@ fn last_fetch_time_is_written_only_when_the_tip_changes() {
         let tip = CommitId::parse(&digit.to_string().repeat(40)).unwrap();
         let url = "https://example.org/main.git".to_owned();
         let spec = GitSourceSpec { url, ..GitSourceSpec::default() };
-        intake::update_source_status(
-            world.view(),
-            MAIN_SOURCE,
-            &spec,
-            Some(&tip),
-            Ok(()),
-            world.now,
-        )
-        .unwrap()
+        admit::update_source_status(world.view(), MAIN_SOURCE, &spec, Some(&tip), Ok(()), world.now)
+            .unwrap()
     };
     for digit in ['a', 'b'] {
         let write = look(&world, digit).unwrap();

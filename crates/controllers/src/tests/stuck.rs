@@ -1,6 +1,6 @@
 //! Whether pods can still come up: by restarts, pulls and missing objects.
 
-use delivery::hopeless::{ReadinessForecast, outlook};
+use delivery::early_failure::{ReadinessForecast, outlook};
 use k8s_openapi::api::core::v1::{Event, PodStatus};
 use kinds::Commit;
 use model::{CommitId, Key};
@@ -54,7 +54,7 @@ fn judge(status: PodStatus, seconds: i64, pulls: usize) -> String {
         ReadinessForecast::Open(Some(at)) => {
             format!("open, again in {} s", at.since(world.now).as_secs())
         }
-        ReadinessForecast::Hopeless { reason, text } => format!("{reason}: {text}"),
+        ReadinessForecast::Unrecoverable { reason, text } => format!("{reason}: {text}"),
     }
 }
 

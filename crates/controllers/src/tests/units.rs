@@ -4,8 +4,9 @@ use std::{
 };
 
 use delivery::{
+    admit,
     candidate::{Candidate, Facts},
-    intake, source_order, units,
+    source_order, units,
     units::{SourceDirectory, Tip, TipOutcome, UnitPlan},
 };
 use expect_test::{Expect, expect};
@@ -108,19 +109,19 @@ fn candidate(world: &World, unit: &str, digit: char, files: &[(&str, String)]) -
         trailers: Vec::new(),
         seen_at: world.now,
     };
-    intake::candidate(world.view(), &spec_of(world, unit), facts, &manifests, None, Vec::new())
+    admit::candidate(world.view(), &spec_of(world, unit), facts, &manifests, None, Vec::new())
 }
 
 fn take(world: &mut World, candidate: &Candidate) {
     assert_eq!(text(&candidate.problems), "");
-    for command in intake::admit(world.view(), candidate, world.now).unwrap() {
+    for command in admit::admit(world.view(), candidate, world.now).unwrap() {
         world.done(vec![command]);
     }
 }
 
 fn refuse(world: &mut World, candidate: &Candidate) {
     let problems = candidate.problems.clone();
-    let commands = intake::refuse(world.view(), candidate, problems, world.now).unwrap();
+    let commands = admit::refuse(world.view(), candidate, problems, world.now).unwrap();
     commands.into_iter().for_each(|command| world.done(vec![command]));
 }
 
@@ -249,7 +250,7 @@ fn files_and_directories_that_cannot_be_units_are_reported() {
         seen_at: world.now,
     };
     let spec = GitSourceSpec::default();
-    let main = intake::candidate(world.view(), &spec, facts, &manifests, None, Vec::new());
+    let main = admit::candidate(world.view(), &spec, facts, &manifests, None, Vec::new());
     expect![[r#"
         s.yaml:1: team-a is a unit of source team: use a different name
     "#]]
@@ -371,7 +372,7 @@ fn candidate_of_main(world: &World, objects: &[Value]) -> Candidate {
         seen_at: world.now,
     };
     let spec = GitSourceSpec::default();
-    intake::candidate(world.view(), &spec, facts, &manifests, None, Vec::new())
+    admit::candidate(world.view(), &spec, facts, &manifests, None, Vec::new())
 }
 
 /// An object must not be deleted and recreated because its file moved.
@@ -518,7 +519,7 @@ fn depends_on_naming_a_unit_is_checked_for_missing_sources_and_cycles() {
             seen_at: world.now,
         };
         let spec = GitSourceSpec::default();
-        let found = intake::candidate(world.view(), &spec, facts, &manifests, None, Vec::new());
+        let found = admit::candidate(world.view(), &spec, facts, &manifests, None, Vec::new());
         expect.assert_eq(&text(&found.problems));
     };
     world.settle();

@@ -1,7 +1,7 @@
 //! The part of canary and blue-green releases that belongs to commits.
 //!
 //! In: a candidate and a View. Out: its problems, and the objects that are stored together with it:
-//! the record of its release, and the stable version's configuration. Called by `intake`; the
+//! the record of its release, and the stable version's configuration. Called by `admit`; the
 //! controller of releases asks this module about freezes and the rest of a rollout.
 
 mod copies;

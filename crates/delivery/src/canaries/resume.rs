@@ -73,7 +73,7 @@ fn resume(
         if !tip.contains(key) || !is_other_version(&stable, &tip, key) {
             continue;
         }
-        stable.problems(&crate::intake::options(view, source)).is_empty().then_some(())?;
+        stable.problems(&crate::admit::options(view, source)).is_empty().then_some(())?;
         if started.as_ref().is_some_and(|started| is_other_version(started, &tip, key)) {
             (release.status.phase, release.status.step, release.status.weight) =
                 (Phase::Progressing, 0, 0);

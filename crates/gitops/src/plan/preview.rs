@@ -11,7 +11,7 @@ use std::{
 };
 
 use controllers::{forecast, preview::vet};
-use delivery::{freeze, intake, intake::Candidate};
+use delivery::{admit, admit::Candidate, freeze};
 use git::{Merged, Mirror, PLAN_NOTES_REFERENCE};
 use model::{CommitId, Key, Problem, Timestamp};
 use report::{ObjectLine, PlacedPods, PlanReport, UnplacedPods};
@@ -109,7 +109,7 @@ pub(crate) fn plan_of(view: &View, mut candidate: Candidate, now: Timestamp) -> 
     }
     let clashes = controllers::clashes(view, &wanted, &deletes);
     // Without a cache, as after a restart, a candidate also lists the objects that it leaves alone.
-    wanted.retain(|d| kinds::order(&d.object).hook.is_some() || intake::differs(view, d));
+    wanted.retain(|d| kinds::order(&d.object).hook.is_some() || admit::differs(view, d));
     let mut plan = report::diff(view, &wanted, &deletes);
     plan.hooks = report::hooks(&wanted);
     plan.commit = commit;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use delivery::{intake, release_hooks::record_owner};
+use delivery::{admit, release_hooks::record_owner};
 use git::{DirectoryId, Limits, Reader};
 use helm::{Capabilities, Credentials, Directories, Mode, Session};
 use k8s_openapi::api::core::v1::Secret;
@@ -34,7 +34,7 @@ pub(super) fn learn(
     context: &RenderContext,
     commit: &Manifests,
 ) -> bool {
-    let mut kinds = intake::kinds(&context.view, &context.source, commit);
+    let mut kinds = admit::kinds(&context.view, &context.source, commit);
     if !commit.is_complete() {
         // The definitions of a release that failed are not removed.
         kinds = context.view.kinds().clone();

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use delivery::intake::update_source_status;
+use delivery::admit::update_source_status;
 use model::CommitId;
 
 use crate::{

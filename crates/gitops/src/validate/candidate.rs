@@ -1,8 +1,8 @@
 //! Compares a rendered commit with State. The result is a candidate: its changes and its problems.
 
 use delivery::{
-    intake,
-    intake::{Candidate, Facts},
+    admit,
+    admit::{Candidate, Facts},
     trailers::CombinedTrailers,
 };
 use git::Reader;
@@ -87,15 +87,14 @@ pub(crate) fn compare(
         seen_at,
     };
     match purpose {
-        ReadPurpose::Again => intake::again(&mut facts),
+        ReadPurpose::Again => admit::again(&mut facts),
         ReadPurpose::Rebased(_) => facts.spec.signed_by = None,
         _ => {}
     }
     let suspects = rendered.suspects(view, name);
     let problems = [rendered.problems(), verification.problems].concat();
     let manifests = rendered.manifests();
-    let mut candidate =
-        intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
+    let mut candidate = admit::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
     candidate.warnings.extend(rendered.chart_warnings());
     if purpose.is_preview() && candidate.problems.is_empty() {
         candidate.warnings.extend(delivery::canaries::announcement(view, &candidate));

@@ -1,6 +1,6 @@
 //! Validates a candidate against the quota and a copy of State, without proposing it.
 
-use delivery::{intake, intake::Candidate};
+use delivery::{admit, admit::Candidate};
 use model::Problem;
 use state::View;
 
@@ -16,7 +16,7 @@ impl SourceSync {
             self.store.quota().commit_rejection(view, &candidate.wanted, &candidate.deletes);
         match quota {
             Some(message) => vec![Problem { message, ..Problem::default() }],
-            None => intake::trial(view, candidate),
+            None => admit::trial(view, candidate),
         }
     }
 }

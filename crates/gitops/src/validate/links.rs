@@ -1,6 +1,6 @@
 //! Reports symbolic links and submodules in the place of a directory, which are never followed.
 
-use delivery::intake::Candidate;
+use delivery::admit::Candidate;
 use git::{At, Limits, Reader};
 use model::{CommitId, Key, Problem};
 use render::Ignore;

@@ -8,7 +8,7 @@ use admission::{
     webhooks::{Veto, concerns},
 };
 use apiserver::webhooks::{Review, WebhookCaller, mutate, validate};
-use delivery::intake::{Candidate, GIT_WRITER, differs};
+use delivery::admit::{Candidate, GIT_WRITER, differs};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use delivery::{intake::Candidate, unpushed, unpushed::PendingPush};
+use delivery::{admit::Candidate, unpushed, unpushed::PendingPush};
 use git::Delivery;
 use kinds::{DroppedCommit, UnpushedCommits};
 use leader::Verdict;

@@ -1,6 +1,6 @@
 //! Applying a commit to State while other clients write.
 
-use delivery::intake::Candidate;
+use delivery::admit::Candidate;
 use model::{Object, RequestId};
 use state::{Draft, LOG_VERSION, Refusal};
 

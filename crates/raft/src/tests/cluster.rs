@@ -309,7 +309,7 @@ async fn new_server_replaces_the_member_that_had_its_address() {
     let third = Server::start(fresh.path(), &address).await;
     let leader = &servers[0].node;
     let old = leader.members().into_iter().find(|member| member.id == id).unwrap();
-    let silent = || leader.silence().unwrap()[&id];
+    let silent = || leader.last_contact().unwrap()[&id];
     let deadline = Instant::now() + PATIENCE;
     while silent() < Duration::from_secs(2) {
         assert!(Instant::now() < deadline, "it answers in the name of another");

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use apiserver::{Deed, Peer};
+use apiserver::{AuditAction, Peer};
 use axum::{
     Extension, Json, Router,
     extract::{DefaultBodyLimit, State},
@@ -381,7 +381,7 @@ async fn change(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<KeysRequest>,
-) -> Result<(Extension<Deed>, Json<KeysReport>), JoinRejection> {
+) -> Result<(Extension<AuditAction>, Json<KeysReport>), JoinRejection> {
     let peer = administrator(peer)?;
     if !rotations.store.is_leader() {
         return Err(JoinRejection::elsewhere(&rotations.store));

@@ -172,7 +172,7 @@ fn servers(store: &Store, own: SocketAddr, view: &View, leading: Duration) -> Se
     let id = store.id();
     let address = |m: Member| if m.id == id { Some(own) } else { m.address.parse().ok() };
     let all = store.members().into_iter().filter_map(|m| Some((m.id, address(m)?)));
-    let silence = store.node().silence().unwrap_or_default();
+    let silence = store.node().last_contact().unwrap_or_default();
     ServerFacts {
         addresses: answering(all, id, &store.node().answered(), leading),
         last_contacts: server_node::heard(view, id, &silence, clock::now()),

@@ -78,7 +78,7 @@ fn due(store: &Store, machine: &ServerMachine, is_warned: &mut bool) -> Vec<Comm
             Vec::new()
         }
     };
-    if let Some(silence) = store.node().silence() {
+    if let Some(silence) = store.node().last_contact() {
         commands.extend(server_node::hide_former(&view, &members));
         let others =
             silence.into_iter().filter(|(_, ago)| *ago < UNREACHABLE_AFTER).map(|(id, _)| id);

@@ -7,7 +7,7 @@ use std::{
 };
 
 use admission::deleted_nodes;
-use apiserver::{Deed, Peer};
+use apiserver::{AuditAction, Peer};
 use axum::{
     Extension, Json, Router,
     extract::{ConnectInfo, DefaultBodyLimit, Query, State},
@@ -264,7 +264,7 @@ async fn join(
     Query(joiner): Query<Joiner>,
     from: Asker,
     Json(request): Json<JoinRequest>,
-) -> Result<(Extension<Deed>, Json<JoinResponse>), JoinRejection> {
+) -> Result<(Extension<AuditAction>, Json<JoinResponse>), JoinRejection> {
     let token = Token::parse(&request.token).map_err(JoinRejection::forbidden)?;
     let address = from.as_ref().map(|Extension(ConnectInfo(from))| from.ip().to_canonical());
     match joins.admit(&token, &joiner, address, &request).await {
@@ -382,7 +382,7 @@ async fn create_join_token(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<TokenRequest>,
-) -> Result<(Extension<Deed>, Json<JoinTokenResponse>), JoinRejection> {
+) -> Result<(Extension<AuditAction>, Json<JoinTokenResponse>), JoinRejection> {
     let peer = members::administrator(peer)?;
     if let Some(problem) = request.problem() {
         return Err(JoinRejection::new(StatusCode::BAD_REQUEST, "BadRequest", problem));
@@ -417,7 +417,7 @@ async fn renew(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<RenewRequest>,
-) -> Result<(Extension<Deed>, Json<JoinResponse>), JoinRejection> {
+) -> Result<(Extension<AuditAction>, Json<JoinResponse>), JoinRejection> {
     let peer =
         peer.ok_or_else(|| JoinRejection::forbidden("renewal requires a valid certificate"))?;
     let is_in = |group: &str| peer.groups.iter().any(|found| found == group);

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
-use apiserver::{Deed, Peer};
+use apiserver::{AuditAction, Peer};
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use raft::{Member, NodeId};
 use serde::{Deserialize, Serialize};
@@ -75,7 +75,7 @@ struct Servers {
 impl Servers {
     /// `None` if this server is not the leader.
     fn of(store: &Store) -> Option<Self> {
-        let silence = store.node().silence()?;
+        let silence = store.node().last_contact()?;
         let silent = |m: Member| (silence.get(&m.id).copied().unwrap_or_default(), m);
         let all = store.members().into_iter().map(silent).map(|(ago, m)| (m, ago)).collect();
         Some(Self { own: store.id(), all })
@@ -195,7 +195,7 @@ pub(crate) async fn add(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<MemberRequest>,
-) -> Result<(Extension<Deed>, Json<Vec<String>>), JoinRejection> {
+) -> Result<(Extension<AuditAction>, Json<Vec<String>>), JoinRejection> {
     only_servers(peer)?;
     let address = request.address.to_string();
     let replaced = replaced(&joins.store, &request).await?;
@@ -230,7 +230,7 @@ pub(crate) async fn relocate(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<MemberRequest>,
-) -> Result<(Extension<Deed>, Json<()>), JoinRejection> {
+) -> Result<(Extension<AuditAction>, Json<()>), JoinRejection> {
     only_servers(peer)?;
     let (id, address) = (request.id, request.address.to_string());
     let servers =
@@ -276,7 +276,7 @@ pub(crate) async fn remove(
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<RemoveRequest>,
-) -> Result<(Extension<Deed>, Json<report::Member>), JoinRejection> {
+) -> Result<(Extension<AuditAction>, Json<report::Member>), JoinRejection> {
     let peer = administrator(peer)?;
     let servers =
         Servers::of(&joins.store).ok_or_else(|| JoinRejection::elsewhere(&joins.store))?;

@@ -27,7 +27,7 @@ pub(crate) type Silence = BTreeMap<String, u64>;
 /// The time since each server's last response; `None` unless this server is the leader.
 pub(crate) fn silence(store: &Store) -> Option<Silence> {
     let milliseconds = |ago: Duration| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
-    let all = store.node().silence()?.into_iter();
+    let all = store.node().last_contact()?.into_iter();
     Some(all.map(|(id, ago)| (format!("{id:016x}"), milliseconds(ago))).collect())
 }
 
@@ -118,7 +118,7 @@ pub(crate) fn printed_member(member: &Member, silent: Option<Duration>) -> repor
 
 /// The number of further server failures tolerated; `None` unless this server is the leader.
 pub(crate) fn losses_tolerated(store: &Store) -> Option<u64> {
-    let silence = store.node().silence()?;
+    let silence = store.node().last_contact()?;
     let ago = |m: &Member| Some(silence.get(&m.id).copied().unwrap_or_default());
     let members: Vec<_> = store.members().iter().map(|m| printed_member(m, ago(m))).collect();
     report::losses_tolerated(&members)

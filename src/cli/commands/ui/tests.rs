@@ -58,7 +58,7 @@ async fn ask(port: u16, path: &str, headers: &[(&str, &str)]) -> Answer {
     let limit = Duration::from_secs(30);
     let limits = RequestLimits { connect: limit, answer: limit, bytes: 1 << 20 };
     let request = request.body(Bytes::new()).unwrap();
-    pki::ask(None, &format!("127.0.0.1:{port}"), request, limits).await.unwrap()
+    pki::request(None, &format!("127.0.0.1:{port}"), request, limits).await.unwrap()
 }
 
 #[tokio::test]

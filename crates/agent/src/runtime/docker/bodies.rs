@@ -12,7 +12,7 @@ use agent_core::{
         sandbox::{NetworkMode, Users},
         state::labels,
     },
-    runtime::{Error, Make},
+    runtime::{ContainerRequest, Error},
     storage::volumes::{HostKind, Source},
 };
 use bollard::{
@@ -276,7 +276,7 @@ pub(super) fn devices(
 pub(super) fn container_body(
     want: &Assignment,
     spec: &ContainerSpec,
-    make: &Make,
+    make: &ContainerRequest,
     node: NodeParts,
 ) -> Result<ContainerCreateBody, Error> {
     let run = spec.run.as_ref().map_err(|e| Error::Refused(e.clone()))?;
@@ -315,7 +315,7 @@ pub(super) fn container_body(
 fn host_config(
     want: &Assignment,
     spec: &ContainerSpec,
-    make: &Make,
+    make: &ContainerRequest,
     node: NodeParts,
 ) -> HostConfig {
     let joined = format!("container:{}", make.sandbox);

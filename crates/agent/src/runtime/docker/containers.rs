@@ -9,7 +9,7 @@ use agent_core::{
         security::{Security, SecurityModules},
         state::labels,
     },
-    runtime::{Error, Make},
+    runtime::{ContainerRequest, Error},
 };
 use bollard::{
     models::{ContainerCreateBody, ContainerSummary, Mount, MountType},
@@ -110,7 +110,7 @@ impl ContainerService for DockerRuntime {
         &self,
         want: &Assignment,
         spec: &ContainerSpec,
-        make: &Make,
+        make: &ContainerRequest,
         config: ContainerConfig,
     ) -> Result<(), Error> {
         let mut mounts: Vec<Mount> = config.mounts.iter().map(bodies::mount).collect();

@@ -14,7 +14,7 @@ use agent_core::{
         sandbox::NetworkMode,
         state::State,
     },
-    runtime::{Error, Make},
+    runtime::{ContainerRequest, Error},
 };
 use futures_util::stream::BoxStream;
 use model::Timestamp;
@@ -158,7 +158,7 @@ pub trait ContainerService: Send + Sync {
         &self,
         want: &Assignment,
         spec: &ContainerSpec,
-        make: &Make,
+        make: &ContainerRequest,
         config: ContainerConfig,
     ) -> impl Future<Output = Result<(), Error>> + Send;
 

@@ -10,7 +10,7 @@ use state::MAIN_SOURCE;
 use testutil::{Cluster, FIRST, SECOND, START, key};
 
 use super::*;
-use crate::intake::{self, Facts};
+use crate::admit::{self, Facts};
 
 fn manifests(objects: &[Value]) -> Manifests {
     let mut all = Manifests::default();
@@ -31,9 +31,9 @@ fn apply(cluster: &mut Cluster, commit: &str, manifests: &Manifests) {
         seen_at: now,
     };
     let spec = GitSourceSpec::default();
-    let candidate = intake::candidate(&view, &spec, facts, manifests, None, Vec::new());
+    let candidate = admit::candidate(&view, &spec, facts, manifests, None, Vec::new());
     assert_eq!(candidate.problems, []);
-    intake::admit(&view, &candidate, now).unwrap().into_iter().for_each(|c| cluster.run(c));
+    admit::admit(&view, &candidate, now).unwrap().into_iter().for_each(|c| cluster.run(c));
 }
 
 /// The obstacles to reverting a commit that changes `before` to `after` and the image of `web`, and

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command as Process};
 
-use delivery::intake::{Candidate, admit};
+use delivery::admit::{Candidate, admit};
 use git::{Auth, Reference, Remote};
 use kinds::GitSourceSpec;
 use model::{RequestId, Timestamp};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use apiserver::{CommitFailure, WriteRequest, adoptable};
-use delivery::{freeze, intake, intake::Facts, side_effects};
+use delivery::{admit, admit::Facts, freeze, side_effects};
 use git::Message;
 use kinds::{CommitSpec, Freeze, GitSourceSpec};
 use model::{FileChanges, Key, Object, Problem, Seal, Timestamp};
@@ -148,7 +148,7 @@ impl<'g> Draft<'g> {
             seen_at: now,
         };
         let candidate =
-            intake::candidate(view, spec, facts, &made.manifests, Some(&made.changed), Vec::new());
+            admit::candidate(view, spec, facts, &made.manifests, Some(&made.changed), Vec::new());
         if !candidate.problems.is_empty() {
             return Err(CommitFailure::Refused(candidate.problems));
         }
@@ -171,7 +171,7 @@ impl<'g> Draft<'g> {
         {
             return Err(CommitFailure::OverQuota(why));
         }
-        let problems = intake::trial(view, &candidate);
+        let problems = admit::trial(view, &candidate);
         if !problems.is_empty() {
             return Err(CommitFailure::Refused(problems));
         }
@@ -192,8 +192,8 @@ fn rewrite(
 ) -> Result<(Rewritten, edit::Edit), CommitFailure> {
     let EditBase { known, view, source, spec, .. } = *edit_base;
     let refused = |problem: Problem| CommitFailure::Refused(vec![problem]);
-    let kinds = intake::kinds(view, source, &now.manifests);
-    let options = intake::options(view, source);
+    let kinds = admit::kinds(view, source, &now.manifests);
+    let options = admit::options(view, source);
     let repository = Repository {
         options: &options,
         kinds: &kinds,

@@ -38,7 +38,7 @@ impl Conversion {
     }
 
     /// The ConversionReview that requests objects at another version.
-    pub fn question(&self, uid: &str, api_version: &str, objects: &[&Object]) -> Value {
+    pub fn review(&self, uid: &str, api_version: &str, objects: &[&Object]) -> Value {
         let objects: Vec<Value> = objects.iter().map(|object| object.value()).collect();
         json!({
             "kind": "ConversionReview", "apiVersion": REVIEW,

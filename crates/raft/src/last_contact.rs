@@ -25,7 +25,7 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
     let mut silent = BTreeSet::new();
     while role.wait_for(|role| role.is_leader).await.is_ok() {
         let Some(node) = inner.upgrade().map(RaftNode) else { return };
-        let answers = changes(&mut silent, &node.silence().unwrap_or_default());
+        let answers = changes(&mut silent, &node.last_contact().unwrap_or_default());
         for member in node.members() {
             let (id, address) = (format!("{:016x}", member.id), member.address);
             match answers.get(&member.id) {
@@ -42,10 +42,13 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
 /// The servers that became unreachable (`false`) or reachable again (`true`) since the last check.
 fn changes(
     silent: &mut BTreeSet<NodeId>,
-    silence: &BTreeMap<NodeId, Duration>,
+    last_contact: &BTreeMap<NodeId, Duration>,
 ) -> BTreeMap<NodeId, bool> {
-    let now =
-        silence.iter().filter(|(_, ago)| **ago >= UNREACHABLE_AFTER).map(|(id, _)| *id).collect();
+    let now = last_contact
+        .iter()
+        .filter(|(_, ago)| **ago >= UNREACHABLE_AFTER)
+        .map(|(id, _)| *id)
+        .collect();
     let before = std::mem::replace(silent, now);
     before.symmetric_difference(silent).map(|id| (*id, before.contains(id))).collect()
 }
@@ -59,9 +62,9 @@ mod tests {
     fn peer_reachability_change_is_reported_once() {
         let mut silent = BTreeSet::new();
         let mut look = |seconds: [u64; 2]| {
-            let silence = seconds.map(Duration::from_secs).into_iter().zip(2..);
-            let silence = silence.map(|(ago, id)| (id, ago)).collect();
-            changes(&mut silent, &silence).into_iter().collect::<Vec<_>>()
+            let last_contact = seconds.map(Duration::from_secs).into_iter().zip(2..);
+            let last_contact = last_contact.map(|(ago, id)| (id, ago)).collect();
+            changes(&mut silent, &last_contact).into_iter().collect::<Vec<_>>()
         };
         assert_eq!(look([0, 0]), []);
         assert_eq!(look([2, 0]), []);

@@ -99,7 +99,7 @@ async fn read_into(
 
 /// Sends a request to the peer at `address` (`host:port`) and reads the response. Without `tls` the
 /// request is not encrypted. Redirects are not followed.
-pub async fn ask(
+pub async fn request(
     tls: Option<Arc<ClientConfig>>,
     address: &str,
     request: Request<Bytes>,
@@ -112,7 +112,7 @@ pub async fn ask(
     Ok(Answer::read(response, limits.bytes, deadline - Instant::now()).await)
 }
 
-/// As [`ask`], over an existing connection. The peer must present a certificate for `host`.
+/// As [`request()`], over an existing connection. The peer must present a certificate for `host`.
 pub async fn request_over(
     tls: Arc<ClientConfig>,
     host: &str,
@@ -157,10 +157,10 @@ pub async fn post(
         .header(header::ACCEPT, "application/json")
         .body(Bytes::from(json))
         .map_err(|e| HttpRequestError::Malformed(format!("{path:?}: {e}")))?;
-    ask(Some(tls), address, request, limits).await
+    self::request(Some(tls), address, request, limits).await
 }
 
-/// Sends a request as [`ask`] does, and returns the response as a stream. `connect` limits only the
+/// Sends a request as [`request()`] does, and returns the response as a stream. `connect` limits only the
 /// time for the connection, since a followed log never ends.
 pub async fn open(
     tls: Option<Arc<ClientConfig>>,
@@ -272,7 +272,7 @@ mod tests {
             stream.write_all(text.as_bytes()).await.unwrap();
             String::from_utf8(question).unwrap()
         });
-        let answer = ask(None, &address, Request::new(Bytes::new()), LIMITS).await;
+        let answer = super::request(None, &address, Request::new(Bytes::new()), LIMITS).await;
         assert!(peer.await.unwrap().contains(&format!("host: {address}\r\n")));
         answer
     }
@@ -311,11 +311,11 @@ mod tests {
         let address = listener.local_addr().unwrap().to_string();
         let question = || Request::new(Bytes::new());
         let soon = RequestLimits { answer: Duration::from_millis(50), ..LIMITS };
-        let late = ask(None, &address, question(), soon).await.unwrap_err();
+        let late = super::request(None, &address, question(), soon).await.unwrap_err();
         assert!(matches!(late, HttpRequestError::Unanswered(_)), "{late}");
         assert_eq!(late.to_string(), "no response within 50ms");
         drop(listener);
-        let nobody = ask(None, &address, question(), LIMITS).await;
+        let nobody = super::request(None, &address, question(), LIMITS).await;
         assert!(matches!(nobody, Err(HttpRequestError::Unreachable(_))), "{nobody:?}");
     }
 }

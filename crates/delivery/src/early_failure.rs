@@ -35,7 +35,7 @@ pub enum ReadinessForecast {
     /// changes.
     Open(Option<Timestamp>),
     /// The pods will not become ready.
-    Hopeless {
+    Unrecoverable {
         /// The one-word Kubernetes reason.
         reason: String,
         /// The number of failed attempts, as text.
@@ -57,7 +57,7 @@ pub fn outlook(view: &View, all: &[&Object], inputs: &Inputs<'_>) -> ReadinessFo
     for (object, pod) in pods {
         match of_pod(view, object, pod, inputs) {
             ReadinessForecast::Open(at) => again = again.into_iter().chain(at).min(),
-            hopeless => return hopeless,
+            unrecoverable => return unrecoverable,
         }
     }
     ReadinessForecast::Open(again)
@@ -67,17 +67,18 @@ fn of_pod(view: &View, object: &Object, pod: &Pod, inputs: &Inputs<'_>) -> Readi
     let Some(health::Cause { reason, .. }) = health::cause(pod) else {
         return ReadinessForecast::Open(None);
     };
-    let hopeless = |text: String| ReadinessForecast::Hopeless { reason: reason.clone(), text };
+    let unrecoverable =
+        |text: String| ReadinessForecast::Unrecoverable { reason: reason.clone(), text };
     let restarts = containers(pod).filter(|c| !c.ready).map(|c| c.restart_count).max().unwrap_or(0);
     // A Job's own limit applies to its restarts.
     let of_job = object.owners().iter().any(|o| o.kind == "Job");
     if reason == "CrashLoopBackOff" && restarts >= RESTARTS_MAX && !of_job {
-        return hopeless(format!("gave up after {restarts} restarts"));
+        return unrecoverable(format!("gave up after {restarts} restarts"));
     }
     if reason == "ImagePullBackOff" {
         let pulls = pulls(view, object);
         return match pulls >= PULLS_MAX {
-            true => hopeless(format!("gave up after {pulls} failed pulls")),
+            true => unrecoverable(format!("gave up after {pulls} failed pulls")),
             false => ReadinessForecast::Open(None),
         };
     }
@@ -86,7 +87,7 @@ fn of_pod(view: &View, object: &Object, pod: &Pod, inputs: &Inputs<'_>) -> Readi
     let since = since.filter(|_| BLOCKED.contains(&reason.as_str()));
     match since.map(|since| inputs.after_leader(since, BLOCKED_SECONDS)) {
         Some(until) if until <= inputs.now => {
-            hopeless(format!("gave up after {BLOCKED_SECONDS} seconds"))
+            unrecoverable(format!("gave up after {BLOCKED_SECONDS} seconds"))
         }
         until => ReadinessForecast::Open(until),
     }
