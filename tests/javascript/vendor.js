@@ -35,7 +35,9 @@ function bundle(name) {
     metafile: true,
     minify: true,
   });
-  const used = Object.keys(metafile.inputs).flatMap((file) => file.match(/modules\/((@[^/]+\/)?[^/]+)/)?.[1] ?? []);
+  const used = Object.keys(metafile.inputs).flatMap(
+    (file) => file.match(/modules\/((@[^/]+\/)?[^/]+)/)?.[1] ?? [],
+  );
   const packages = [...new Set([...used, ...(EMBEDDED[name] ?? [])])].sort();
   const notices = packages.map((one) => `${one} ${version(one)}\n\n${read(modules, one, 'LICENSE').trim()}\n`);
   fs.writeFileSync(path.join(vendor, `${name}.LICENSE`), notices.join('\n---\n\n').replaceAll('\r', ''));

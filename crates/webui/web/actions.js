@@ -14,6 +14,11 @@ const SCALABLE = { Deployment: 'deployments', StatefulSet: 'statefulsets', Repli
 const REVERTS_MAX = 10;
 
 const box = document.getElementById('dialog');
+// A plan links to objects, whose pages the dialog would cover.
+addEventListener('hashchange', () => box.close());
+
+/** The open question. Late responses to earlier ones are not shown. */
+let asked = null;
 
 /** A button that opens a question; `fields` are asked for before `run` is called with their values. */
 export const button = (label, question) =>
@@ -142,10 +147,14 @@ export function scale({ kind, namespace, name }, replicas) {
 /**
  * Asks before something happens, and says how it ended. `preview` gives the question when it depends on the
  * server; without `run`, there is nothing to confirm.
+ * @param {string} label
+ * @param {Record<string, any>} question
  */
-async function ask(label, { preview, ...question }) {
+export async function ask(label, { preview, ...question }) {
   const opener = document.activeElement;
-  const show = (message, busy, done) => draw(box, form(label, question, { message, busy, done, submit }));
+  const mine = (asked = Symbol(label));
+  const show = (message, busy, done) =>
+    asked === mine && draw(box, form(label, question, { message, busy, done, submit }));
   const showError = (error) => show(h('p', { class: 'error', role: 'alert' }, error.message));
   const submit = async (event) => {
     event.preventDefault();
@@ -156,21 +165,26 @@ async function ask(label, { preview, ...question }) {
     } catch (error) {
       showError(error);
     }
+    // The button that had the focus was disabled.
+    if (asked === mine) box.querySelector('.buttons button').focus();
   };
-  let isOpen = true;
   draw(box);
   show();
   box.onclose = () => {
-    isOpen = false;
+    // The event of the previous question can arrive after this one has opened.
+    if (box.open) return;
+    asked = null;
+    draw(box);
     opener?.focus();
   };
   box.showModal();
   if (!preview) return;
   try {
     question = await preview();
-    if (isOpen) show();
+    show();
   } catch (error) {
-    if (isOpen) showError(error);
+    question = {};
+    showError(error);
   }
 }
 
@@ -181,24 +195,26 @@ function outcome({ commit, source, unpushed }) {
   return h('p', { role: 'status' }, 'Done', link ? [': commit ', link] : null, end);
 }
 
-function form(label, { text, details, fields = [], run }, { message, busy, done, submit }) {
+function form(label, { text, details, fields = [], run, danger }, { message, busy, done, submit }) {
   const field = ({ name, label: words, ...attributes }) =>
     h('label', { key: name }, words, h('input', { name, autocomplete: 'off', ...attributes }));
+  const dismiss = done || !run ? 'Close' : 'Cancel';
+  const look = danger ? 'main danger' : 'main';
   return h(
     'form',
     { onsubmit: submit },
     h('h2', { id: 'dialog-title' }, label),
-    h('p', text),
+    done || !text ? null : h('p', text),
     done ? null : details,
     done ? null : fields.map(field),
     message,
     h(
       'div',
       { class: 'buttons' },
-      h('button', { type: 'button', key: 'close', onclick: () => box.close() }, done ? 'Close' : 'Cancel'),
+      h('button', { type: 'button', key: 'close', onclick: () => box.close() }, dismiss),
       done || !run
         ? null
-        : h('button', { class: 'main', key: 'go', disabled: busy }, busy ? 'Working…' : label),
+        : h('button', { class: look, key: 'go', disabled: busy }, busy ? 'Working…' : label),
     ),
   );
 }

@@ -1,1 +1,1 @@
-export { LineCounter, isMap, isNode, isScalar, isSeq, parseDocument, stringify } from 'yaml';
+export { LineCounter, isMap, isScalar, isSeq, parseDocument, stringify } from 'yaml';

@@ -1,130 +1,122 @@
-// One object: its state and the reason for it, its pods, and its events.
+// The page of one object of any kind: its heading, its actions and its tabs.
 
-import { mayCall, mayDo } from '../access.js';
 import * as actions from '../actions.js';
-import { releaseCard, releases } from '../canary.js';
-import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
-import { commitLink, hrefs, objectLink, section, state, table, title, tone } from '../parts.js';
-import { get, query } from '../server.js';
+import { load, may, originOf, workloadOf } from '../object/data.js';
+import { deleteButton, restartButton } from '../object/operations.js';
+import { podLinks, summary } from '../object/summary.js';
+import { commitLink, hrefs, state, title, tone } from '../parts.js';
+import { loadStyles } from '../styles.js';
 import { eventRows } from './events.js';
+
+/** @import { Data, Tab } from '../object/data.js' */
+/** @typedef {{ parts: string[], values: URLSearchParams, data: Data & { tab: Tab } }} Open */
+
+await loadStyles('object/object.css');
+
+const isReadable = (/** @type {Data} */ { live }) => Boolean(live);
+const isInGit = (/** @type {Data} */ { live }) => Boolean(originOf(live).place);
+const manifests = () => import('../object/manifests.js');
+
+/** @type {Tab} */
+const events = (data) => eventRows(data.events, 'No recent events.');
+
+/** @returns {Promise<Tab>} */
+async function loadGraph() {
+  const { graph } = await import('../resources/graph.js');
+  return ({ live }) => live && graph(live);
+}
+
+/**
+ * Each tab loads its libraries when it is opened.
+ * @type {{ id: string, label: string, load: () => Tab | Promise<Tab>, when?: (data: Data) => boolean }[]}
+ */
+const TABS = [
+  { id: '', label: 'Summary', load: () => summary },
+  { id: 'yaml', label: 'Live YAML', load: async () => (await manifests()).liveTab, when: isReadable },
+  { id: 'desired', label: 'Desired YAML', load: async () => (await manifests()).desiredTab, when: isInGit },
+  { id: 'diff', label: 'Diff', load: async () => (await manifests()).diffTab, when: isInGit },
+  { id: 'graph', label: 'Graph', load: loadGraph, when: isReadable },
+  { id: 'events', label: 'Events', load: () => events },
+  {
+    id: 'edit',
+    label: 'Edit',
+    load: async () => (await import('../object/edit.js')).editTab,
+    when: (data) => may('patch', data),
+  },
+];
+
+const tabOf = (/** @type {Open} */ { values }) => TABS.find(({ id }) => id === values.get('tab')) ?? TABS[0];
 
 export const object = {
   name: 'Object',
-  async load({ parts }) {
-    const { kind, namespace, name } = keyOf(parts);
-    const [why, files, events] = await Promise.all([
-      get(`mainstay/v1/why${query({ object: `${kind.toLowerCase()}/${name}`, namespace })}`),
-      get(`mainstay/v1/objects${query({ kind, namespace, name })}`).catch(() => []),
-      get(`mainstay/v1/events${query({ namespace })}`).catch(() => []),
-    ]);
-    return { why, file: files.find((one) => isSame(one, { kind, namespace, name })), events };
+  look: 'object',
+  /** @param {Open} open */
+  async load(open) {
+    const wanted = tabOf(open);
+    const needsManifest = ['yaml', 'desired', 'diff'].includes(wanted.id);
+    const [data, tab] = await Promise.all([load(open.parts, needsManifest, open.data), wanted.load()]);
+    return { ...data, tab };
   },
-  draw({ data: { why, file, events }, parts }) {
-    const key = keyOf(parts);
-    const line = cluster.overview.workloads.find((one) => isSame(one, key));
-    const pods = file?.pods ?? [];
-    const message = file?.message || line?.message;
-    const release =
-      key.kind === 'Deployment' &&
-      releases().find(({ deployments }) => deployments.includes(`${key.namespace}/${key.name}`));
-    const about = new Set([key, ...pods.map(({ name }) => ({ ...key, kind: 'Pod', name }))].map(words));
+  /**
+   * @param {Open} open
+   * @param {() => void} redraw
+   */
+  draw(open, redraw) {
+    const { data } = open;
+    const current = tabOf(open).id;
     return [
-      head(key, file?.replicas?.desired ?? line?.desired ?? 1),
-      facts(
-        line,
-        file,
-        why.find((step) => step.what === key.kind),
-      ),
-      message && !(release && message.endsWith(release.message)) ? h('p', { class: 'message' }, message) : null,
-      release ? releaseCard(release) : null,
-      pods.length ? section('Pods', podRows(pods, key.namespace)) : null,
-      section('Diagnosis', steps(why)),
-      section(
-        'Events',
-        eventRows(events.filter((event) => about.has(event.object)).reverse(), 'No recent events.'),
-      ),
+      heading(data),
+      facts(data),
+      tabs(data, current),
+      data.absence ? h('p', { class: 'notice idle', key: 'absence' }, h('span', data.absence)) : null,
+      h('div', { class: 'object-tab', key: `tab ${current}` }, data.tab(data, redraw)),
     ];
   },
 };
 
-/** The object that the address names. `-` stands for no namespace. */
-const keyOf = ([kind, place, name]) => ({ kind, namespace: place === '-' ? '' : place, name });
-
-const isSame = (one, key) =>
-  one.kind === key.kind && one.name === key.name && (one.namespace ?? '') === key.namespace;
-
-/** An object as events name it. */
-const words = ({ kind, namespace, name }) => `${kind} ${namespace ? `${namespace}/` : ''}${name}`;
-
-function head({ kind, namespace, name }, replicas) {
-  const place = namespace ? h('span', { class: 'quiet' }, `${namespace}/`) : null;
-  const log = kind === 'Deployment' && mayCall('get', 'logs');
+/** @param {Data} data */
+function heading(data) {
+  const { key, live, report } = data;
+  const place = key.namespace ? h('span', { class: 'quiet' }, `${key.namespace}/`) : null;
+  const buttons = () => [
+    podLinks(key, 'button'),
+    actions.scale(key, live?.spec?.replicas ?? report?.replicas?.desired ?? 1),
+    restartButton(data),
+    deleteButton(data),
+  ];
   return title(
-    h('span', h('span', { class: 'kind' }, kind), ' ', place, name),
-    h(
-      'span',
-      { class: 'buttons' },
-      actions.scale({ kind, namespace, name }, replicas),
-      log && h('a', { class: 'button', href: hrefs.logs(`deployment/${name}`, namespace) }, 'Logs'),
-      kind === 'Pod' ? doors(namespace, name, 'button') : null,
-    ),
+    h('span', h('span', { class: 'kind' }, key.kind), ' ', place, key.name),
+    h('span', { class: 'buttons' }, live || data.why.length ? buttons() : null),
   );
 }
 
-/** The state, and the line and the commit from which the object comes. */
-function facts(line, file, own) {
-  const ready = line ? `${line.ready} of ${line.desired} ready` : own?.says;
+/**
+ * The state, and the line and the commit from which the object comes.
+ * @param {Data} data
+ */
+function facts({ key, live, report, pods, manifest }) {
+  const workload = workloadOf(key);
+  const health = workload ?? (key.kind === 'Pod' ? pods[0] : null);
+  const { place = report?.source, commit = report?.commit } = originOf(live);
   return h(
     'p',
     { class: 'facts', key: 'facts' },
-    line ? state(tone(line), line.state) : null,
-    ready ? h('span', ready) : null,
-    file?.source ? h('code', file.source) : null,
-    file?.commit ? h('span', 'changed by ', commitLink(file.commit, line?.source)) : null,
+    health ? state(tone(health), health.state) : null,
+    workload ? h('span', `${workload.ready} of ${workload.desired} ready`) : null,
+    place ? h('code', place) : live && h('span', 'Not defined in Git'),
+    place && commit ? h('span', 'changed by ', commitLink(commit, workload?.source ?? manifest?.source)) : null,
   );
 }
 
-/** The links to a pod's log and to a terminal in it. `look` makes them buttons. */
-function doors(namespace, pod, look = null) {
-  const mayOpen = mayDo({ resource: 'pods', subresource: 'exec', verb: 'create', namespace, name: pod });
-  const door = (label, href) =>
-    h('a', { class: look, href, 'aria-label': look ? null : `${label} for ${pod}` }, label);
-  return [
-    mayCall('get', 'logs') && door('Logs', hrefs.logs(`pod/${pod}`, namespace)),
-    mayOpen && door('Terminal', hrefs.terminal(namespace, pod, '')),
-  ];
-}
-
-function podRows(pods, namespace) {
-  const row = (pod) => {
-    const settled = pod.ready || ['Succeeded', 'Completed'].includes(pod.state);
-    return {
-      key: pod.name,
-      cells: [
-        objectLink({ kind: 'Pod', namespace, name: pod.name }),
-        state(tone({ ...pod, settled }), pod.state),
-        pod.node ? h('a', { href: hrefs.node(pod.node) }, pod.node) : '–',
-        pod.restarts,
-        pod.message ?? '',
-        h('span', { class: 'buttons' }, doors(namespace, pod.name)),
-      ],
-    };
-  };
-  const columns = ['Pod', 'State', 'Node', ['Restarts', 'number'], ['Reason', 'long'], 'Actions'];
-  return table({ caption: 'Pods', hidden: true, columns, rows: pods.map(row) });
-}
-
-/** The way from the containers to the author, as `mainstay why` prints it. */
-function steps(why) {
-  const link = (what, name) => {
-    if (what === 'commit') return commitLink(name);
-    if (/^[A-Z]/.test(what)) return objectLink(`${what} ${name}`);
-    return what === 'file' ? h('code', name) : name;
-  };
-  const rows = why.map(({ what, name, says }, at) => ({
-    key: `${at} ${what}`,
-    cells: [what, link(what, name), says],
-  }));
-  return table({ caption: 'Diagnosis', hidden: true, columns: ['Type', 'Name', ['State', 'long']], rows });
+/**
+ * @param {Data} data
+ * @param {string} current
+ */
+function tabs(data, current) {
+  const home = hrefs.object({ ...data.key, kind: data.kind.id });
+  const links = TABS.filter(({ id, when }) => id === current || !when || when(data)).map(({ id, label }) =>
+    h('a', { key: id, href: id ? `${home}?tab=${id}` : home, 'aria-current': id === current && 'page' }, label),
+  );
+  return h('nav', { class: 'object-tabs', key: 'tabs', 'aria-label': 'Object' }, links);
 }

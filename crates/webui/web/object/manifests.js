@@ -1,0 +1,101 @@
+// The tabs with the live YAML, the desired YAML, and their diff.
+
+import { h } from '../draw.js';
+import { commitLink, mark } from '../parts.js';
+import { textDiff } from './diff.js';
+import { listing } from './listing.js';
+import { isEqual } from './merge.js';
+import { originLinks } from './origin.js';
+import { isSecret, masked, revealButton } from './secrets.js';
+import { toYaml, yamlLines } from './yaml.js';
+
+/** @import { Fields } from '../resources/api.js' */
+/** @import { Data, Tab } from './data.js' */
+
+const COPIED_MS = 2000;
+
+/** @type {(object: Fields | undefined, path: string[]) => unknown} */
+const valueAt = (object, path) => path.reduce((value, key) => value?.[key], object);
+
+/** @type {Tab} */
+export function liveTab(data, redraw) {
+  const { live, manifest } = data;
+  if (!live) return null;
+  const hidden = masked(live, data);
+  const shown = data.revealed.has('values') ? live : hidden;
+  const desired = manifest && masked(manifest.desired, data);
+  // A value that differs from the manifest's does not come from its line.
+  const aside = (/** @type {string[]} */ path) => {
+    const isString = path[0] === 'data' && desired?.stringData?.[path[1]] !== undefined;
+    const inGit = isString ? ['stringData', path[1]] : path;
+    return isEqual(valueAt(hidden, path), valueAt(desired, inGit)) && originLinks(data, inGit);
+  };
+  const object = { ...shown, metadata: { ...shown.metadata, managedFields: undefined } };
+  const heading = [
+    h('span', 'The object in the cluster, without managedFields'),
+    isSecret(data) && revealButton(data, 'values', redraw),
+  ];
+  return [data.manifestError && noManifest(data), yamlListing('Live YAML', object, heading, aside)];
+}
+
+/** @type {Tab} */
+export function desiredTab(data) {
+  const { manifest } = data;
+  if (!manifest) return noManifest(data);
+  const heading = h(
+    'p',
+    `Rendered from source ${manifest.source} at `,
+    commitLink(manifest.commit, manifest.source),
+  );
+  return yamlListing('Desired YAML', masked(manifest.desired, data), heading, (path) => originLinks(data, path));
+}
+
+/** @type {Tab} */
+export function diffTab(data) {
+  if (!data.manifest) return noManifest(data);
+  const { comparable } = data.manifest;
+  const [live, desired] = [masked(comparable.live, data), masked(comparable.desired, data)];
+  const legend = [h('span', { class: 'state bad' }, '− Live'), h('span', { class: 'state good' }, '+ Desired')];
+  const ignored = `${isSecret(data) ? 'Secret values, status' : 'Status'} and controller-managed metadata`;
+  return [
+    isEqual(live, desired)
+      ? h('p', { class: 'notice good' }, mark('good'), h('span', 'No differences: the live object matches Git.'))
+      : textDiff(toYaml(live), toYaml(desired), h('span', { class: 'facts' }, legend)),
+    h('p', { class: 'quiet' }, `${ignored} are not compared.`),
+  ];
+}
+
+/** @param {Data} data */
+function noManifest({ live, manifestError }) {
+  if (manifestError)
+    return h('p', { class: 'error', role: 'alert' }, `Cannot load the manifest: ${manifestError}`);
+  return live && h('p', { class: 'empty' }, 'This object is not defined in Git.');
+}
+
+/**
+ * @param {string} label
+ * @param {Fields} object
+ * @param {unknown} heading
+ * @param {(path: string[]) => unknown} aside
+ */
+function yamlListing(label, object, heading, aside) {
+  const text = toYaml(object);
+  const lines = yamlLines(text).map(({ content, path }, at) => ({
+    numbers: [at + 1],
+    content,
+    aside: path && aside(path),
+  }));
+  return listing(label, lines, [heading, copyButton(text)]);
+}
+
+/** @param {string} text */
+function copyButton(text) {
+  const onclick = async (/** @type {{ target: HTMLElement }} */ { target }) => {
+    target.textContent = await navigator.clipboard.writeText(text).then(
+      () => 'Copied',
+      () => 'Cannot copy',
+    );
+    setTimeout(() => (target.textContent = 'Copy'), COPIED_MS);
+  };
+  return h('button', { type: 'button', key: 'copy', 'aria-live': 'polite', onclick }, 'Copy');
+}
