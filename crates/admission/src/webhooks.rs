@@ -154,7 +154,7 @@ impl Webhook {
         };
         let conditions = hook.match_conditions.as_deref().unwrap_or_default();
         match meets_conditions(conditions, scene.sight(None)) {
-            Ok(true) => Ok(Some(self.review(&scene, group, version, uid))),
+            Ok(true) => Ok(Some(self.review_body(&scene, group, version, uid))),
             Ok(false) => Ok(None),
             Err(_) if !self.is_fail_closed() => Ok(None),
             Err(why) => Err(Veto::Unclear(why)),
@@ -167,7 +167,7 @@ impl Webhook {
 
     /// The request in a version that the webhook supports, with the object in the version that the
     /// webhook's rule specifies.
-    fn review(&self, scene: &Scene<'_>, group: &str, version: &str, uid: &str) -> Value {
+    fn review_body(&self, scene: &Scene<'_>, group: &str, version: &str, uid: &str) -> Value {
         let info = scene.write.info;
         let api_version = match group {
             "" => version.to_owned(),

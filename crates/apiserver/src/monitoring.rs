@@ -14,7 +14,7 @@ use serde::Deserialize;
 use state::MAIN_SOURCE;
 
 use super::{
-    Api, Failure, MonitoringRequest, Peer, User, authz,
+    Api, Failure, Peer, User, authz,
     cli_routes::{RollbackReport, reports},
     gzip,
 };

@@ -93,10 +93,10 @@ async fn change(
 ) -> Result<bool, Veto> {
     let before = review.object.clone();
     let write = Write { new: before.as_ref().or(write.new), ..*write };
-    let Some((review, consent)) = ask(caller, hook, &write, bits).await? else {
+    let Some((sent, consent)) = ask(caller, hook, &write, bits).await? else {
         return Ok(false);
     };
-    let mut object = hook.patched(&write, &review, &consent)?;
+    let mut object = hook.patched(&write, &sent, &consent)?;
     if let Some((changed, new)) = object.take_if(|o| is_converted(&write, o)).zip(write.new) {
         let back = convert_one(caller, write.info, new.api_version(), changed, bits).await;
         object = Some(back.map_err(Veto::Unanswered)?);

@@ -15,7 +15,7 @@ use state::{MAIN_SOURCE, View};
 
 use super::{
     copies::{attached, configuration, copy},
-    request::HOW_TO_SKIP,
+    validation::HOW_TO_SKIP,
     start::can_defer,
 };
 use crate::{

@@ -21,7 +21,7 @@ use serde_json::Value;
 use state::{Outcome, View};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Error, Store, backend::Backend, clock, prometheus::Prometheus};
+use crate::{Store, backend::Backend, clock, prometheus::Prometheus};
 
 /// Maximum number of concurrent queries.
 const TOGETHER: usize = 8;
