@@ -217,3 +217,46 @@ fn a_team_cannot_harm_others_with_its_source() {
     });
     teams.assert_bank_can_write();
 }
+
+#[test]
+fn manifests_and_previews_show_a_team_only_the_files_of_its_own_source() {
+    if kubectls(&testutil::test_name()).is_empty() {
+        return;
+    }
+    let teams = Teams::up();
+    let raw = |team, verb, path: &str| teams.kubectl(team, &[verb, "--raw", path], "");
+    let json = |team, verb, path: &str| {
+        serde_json::from_str::<Value>(&raw(team, verb, path).unwrap()).unwrap()
+    };
+    let manifest = |name, namespace| {
+        format!("/mainstay/v1/manifest?files=true&object=cm/{name}&namespace={namespace}")
+    };
+    teams.shop.pushes("first.yaml", &map("first", "shop", "two"));
+    teams.await_text(&["configmap", "first", "-n", "shop"], "two");
+
+    let own = json("shop", "get", &manifest("first", "shop"));
+    assert_eq!(own["files"]["first.yaml"], map("first", "shop", "two"));
+    assert_eq!(own["comparable"]["desired"], own["comparable"]["live"]);
+    for (pointer, field) in own["fields"].as_object().unwrap() {
+        assert_eq!(field["commit"] == own["commit"], pointer.starts_with("/data/"), "{own}");
+    }
+    assert_eq!(own["commits"].as_object().unwrap().len(), 2, "{own}");
+    assert_refused(raw("bank", "get", &manifest("first", "shop")), "Forbidden");
+
+    let path = "/api/v1/namespaces/shop/configmaps/first?preview=true";
+    assert_refused(raw("shop", "delete", path), "dryRun=All");
+    let commit = &json("shop", "delete", &format!("{path}&dryRun=All"))["commit"];
+    assert!(commit["patch"].as_str().unwrap().contains("deleted file"), "{commit}");
+    assert_eq!(commit["plan"]["pruned"][0]["object"], "ConfigMap shop/first", "{commit}");
+    assert_eq!(json("shop", "get", &manifest("first", "shop")), own);
+
+    // The files and the commits of the main source concern other teams too.
+    teams.world().pushes("rates.yaml", &map("rates", "bank", "one"));
+    teams.await_text(&["configmap", "rates", "-n", "bank"], "one");
+    let shared = json("bank", "get", &manifest("rates", "bank"));
+    assert_eq!((&shared["files"], &shared["commits"]), (&Value::Null, &json!({})));
+    let path = "/api/v1/namespaces/bank/configmaps/rates?preview=true&dryRun=All";
+    let commit = &json("bank", "delete", path)["commit"];
+    assert_eq!(commit["file"], "rates.yaml");
+    assert!(commit["patch"].is_null() && commit["plan"].is_null(), "{commit}");
+}

@@ -529,8 +529,12 @@ pub(super) fn find<'a>(view: &'a View, text: &str, namespace: &str) -> Result<&'
 }
 
 /// The kind and the key that a user names. The kind can be the singular, the plural or a short
-/// name, in upper or lower case.
-fn named<'a>(view: &'a View, text: &str, namespace: &str) -> Result<(&'a KindInfo, Key), Failure> {
+/// name, in upper or lower case, and may be followed by its group: `deployment.apps`.
+pub(super) fn named<'a>(
+    view: &'a View,
+    text: &str,
+    namespace: &str,
+) -> Result<(&'a KindInfo, Key), Failure> {
     let form = || {
         let text =
             format!("invalid object reference {text:?}: use the form deployment/web or pod/web-1");
@@ -538,9 +542,15 @@ fn named<'a>(view: &'a View, text: &str, namespace: &str) -> Result<(&'a KindInf
     };
     let (kind, name) = text.split_once('/').ok_or_else(form)?;
     let wanted = kind.to_lowercase();
+    let (wanted, group) =
+        wanted.split_once('.').map_or((&*wanted, None), |(kind, group)| (kind, Some(group)));
     let named = |info: &&Arc<KindInfo>| {
         let short = || info.short_names.iter().any(|name| *name == wanted);
-        wanted == info.singular || wanted == info.plural || short()
+        (wanted == info.singular
+            || wanted == info.plural
+            || info.kind.eq_ignore_ascii_case(wanted)
+            || short())
+            && group.is_none_or(|group| group == info.group)
     };
     let info = view.kinds().iter().find(named).ok_or_else(|| {
         // Only kinds that have an effect in the cluster, not all that the API accepts.

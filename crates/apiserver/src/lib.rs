@@ -50,6 +50,7 @@ mod gate;
 mod gzip;
 mod headers;
 mod health;
+mod manifest;
 mod metrics;
 mod monitoring;
 mod negotiate;

@@ -20,7 +20,7 @@ use tower::{Service, ServiceExt};
 use crate::{
     Api, BODY_BYTES_MAX, Backend, Peer, RequestInfo, User, adopt, aggregation, audit, authn, authz,
     canaries, cli_routes, discovery, failure, fairness, foreign, freeze, gate, headers, health,
-    metrics, monitoring, openapi, request, resources, reviews, terminal, tokens, top, ui,
+    manifest, metrics, monitoring, openapi, request, resources, reviews, terminal, tokens, top, ui,
 };
 
 /// The routes of a server. The TLS listener puts a [`Peer`] into the extensions of each request
@@ -44,7 +44,10 @@ pub struct Routers {
 }
 
 fn tls(api: Api) -> Front {
-    let closed = cli_routes::routes().merge(freeze::routes()).merge(adopt::routes());
+    let closed = cli_routes::routes()
+        .merge(freeze::routes())
+        .merge(adopt::routes())
+        .merge(manifest::routes());
     let closed =
         closed.merge(terminal::routes()).merge(monitoring::routes()).merge(canaries::routes());
     let closed = closed.merge(metrics::routes());

@@ -354,7 +354,7 @@ impl crate::GitOpsBackend for Fake {
     fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<crate::Draft, CommitFailure>> {
         self.note(format!("draft of {}", request.key));
         let (file, patch) = ("shop/a.yaml".to_owned(), "+a: 1\n".to_owned());
-        std::future::ready(Ok(crate::Draft { file, patch })).boxed()
+        std::future::ready(Ok(crate::Draft { file, patch, ..Default::default() })).boxed()
     }
 
     fn hook(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Result<bool, Failure>> {

@@ -22,6 +22,7 @@ mod approve;
 mod bases;
 mod batch;
 mod begin;
+mod blame;
 mod branches;
 mod commit;
 mod copy;

@@ -32,6 +32,7 @@ mod drift;
 mod error;
 mod fetch;
 pub mod http;
+mod manifest;
 mod pipeline;
 mod plan;
 mod releases;

@@ -32,8 +32,8 @@ pub(super) fn allows(view: &View, user: &User, info: &RequestInfo, query: &Query
         source.is_some_and(|source| has_in_source(view, user, source, needed))
     };
     match (info.verb, route, of_commit.map(|(_, action)| action)) {
-        // The public keys for `seal`.
-        ("get", "recipients", _) => user.is_in(AUTHENTICATED),
+        // The public keys for `seal`; the handler of `manifest` checks the object.
+        ("get", "recipients" | "manifest", _) => user.is_in(AUTHENTICATED),
         ("get", "status" | "overview" | "changes" | "tree" | "objects" | "events" | "why", _) => {
             in_namespace(&VIEW)
         }
@@ -57,6 +57,19 @@ pub(super) fn allows(view: &View, user: &User, info: &RequestInfo, query: &Query
 pub(crate) fn can_see_source(view: &View, user: &User, source: &str) -> bool {
     may(view, &Action { user, verb: "get", target: Target::Path("/mainstay/v1/commits") })
         || has_in_source(view, user, source, &VIEW)
+}
+
+/// Whether a user is allowed to read the plans of a source.
+pub(crate) fn can_plan(view: &View, user: &User, source: &str) -> bool {
+    may(view, &Action { user, verb: "get", target: Target::Path("/mainstay/v1/plan") })
+        || has_in_source(view, user, source, &EDIT)
+}
+
+/// Whether a user is allowed to read the files of a source, which may contain any of its Secrets.
+pub(crate) fn can_read_files(view: &View, user: &User, source: &str) -> bool {
+    let secrets = [("get", "secrets", "")];
+    can_plan(view, user, source)
+        && (has(view, user, "", &secrets) || has_in_source(view, user, source, &secrets))
 }
 
 /// Whether a user is allowed to roll back any source to any commit.

@@ -3,7 +3,7 @@
 use axum::{body::Bytes, http::HeaderMap};
 use futures_util::{FutureExt, future::BoxFuture};
 use model::{CommitFailure, CommitId, CommitName, Key};
-use report::{BranchLine, PlanReport};
+use report::{BranchLine, PlanReport, manifest::ManifestReport};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -96,6 +96,11 @@ pub trait GitOpsBackend: Send + Sync {
         std::future::ready(Ok(None)).boxed()
     }
 
+    /// The manifest of an object in the applied commit, with the origins of its fields.
+    fn manifest(&self, _key: Key) -> BoxFuture<'_, Result<Option<ManifestReport>, Failure>> {
+        std::future::ready(Ok(None)).boxed()
+    }
+
     /// Handles a push webhook from a Git host; returns whether the pushed repository is a source.
     /// The signature is checked before the body is parsed.
     fn hook(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Result<bool, Failure>>;
@@ -121,13 +126,19 @@ pub struct WriteRequest {
 }
 
 /// The change that a write would make to a file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
 pub struct Draft {
     /// The path in the repository.
     pub file: String,
     /// The difference, as `git diff` shows it.
     pub patch: String,
+    /// The source whose repository would get the commit.
+    pub source: String,
+    /// The first line of the commit message.
+    pub subject: String,
+    /// The effect on the cluster.
+    pub plan: Option<PlanReport>,
 }
 
 /// A request to commit Prometheus, Alertmanager and Grafana.

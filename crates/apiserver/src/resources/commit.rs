@@ -105,13 +105,46 @@ async fn push(
     before: Option<Value>,
     after: Option<Value>,
 ) -> Result<CommitId, Failure> {
-    let (key, author, via) = (key.clone(), ask.user.name.clone(), via(ask));
+    submit(api, ask, key, [before, after], |request| api.backend.commit(request)).await
+}
+
+/// Computes the commit of a dry run, if the client asked for a preview. `states` returns the object
+/// before and after the write.
+pub(super) async fn preview(
+    api: &Api,
+    ask: &ParsedRequest,
+    key: &Key,
+    states: impl FnOnce() -> [Option<Value>; 2],
+) -> Result<(), Failure> {
+    let Some(slot) = &ask.draft else { return Ok(()) };
+    let manifests = states().map(|state| state.map(kinds::as_manifest));
+    let draft = |request: WriteRequest| async move {
+        let is_change = request.before.is_some();
+        match api.backend.draft(request).await {
+            // The files already have the written content.
+            Err(CommitFailure::Exists) if is_change => Ok(None),
+            other => other.map(Some),
+        }
+    };
+    if let Some(draft) = submit(api, ask, key, manifests, draft).await? {
+        slot.get_or_init(|| draft);
+    }
+    Ok(())
+}
+
+async fn submit<T, F: Future<Output = Result<T, CommitFailure>>>(
+    api: &Api,
+    ask: &ParsedRequest,
+    key: &Key,
+    [before, after]: [Option<Value>; 2],
+    send: impl FnOnce(WriteRequest) -> F,
+) -> Result<T, Failure> {
+    let (author, via) = (ask.user.name.clone(), via(ask));
     let from = if before.is_none() { "must be stored in Git" } else { "is managed in Git" };
-    let request =
-        WriteRequest { key: key.clone(), before, after, author: author.clone(), via, adopt: false };
-    let made = api.backend.commit(request).await;
-    let made = made.map_err(|why| without_foreign_problems(&api.view(), ask, &key, why));
-    made.map_err(|why| failure(&ask.info, &key, &author, from, why))
+    let made =
+        send(WriteRequest { key: key.clone(), before, after, author, via, adopt: false }).await;
+    let made = made.map_err(|why| without_foreign_problems(&api.view(), ask, key, why));
+    made.map_err(|why| failure(&ask.info, key, &ask.user.name, from, why))
 }
 
 /// Leaves out the problems of a rejected commit that blocks the write, for a user who is not

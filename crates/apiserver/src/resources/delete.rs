@@ -75,6 +75,9 @@ impl DeleteOptions {
                 };
             }
         }
+        if ask.draft.is_some() {
+            value["dryRun"] = json!(["All"]);
+        }
         Self::read(&value)
     }
 
@@ -307,6 +310,9 @@ async fn delete_once(
     // The deletion comes last, because the response shows the last change.
     ops.splice(..0, behind_git(view, ask, live));
     ops.splice(..0, deleted_nodes::record(view, live, api.backend.now()));
+    if path == write_path::WritePath::Git {
+        commit::preview(api, ask, key, || [Some(live.value()), None]).await?;
+    }
     if path == write_path::WritePath::Log || options.dry_run {
         return propose::write(api, info, key, ops, options.dry_run).await;
     }

@@ -13,8 +13,8 @@ use smol_str::SmolStr;
 use state::View;
 
 use super::{
-    ParsedRequest, answer::Opener, component, delete, list, read, sub, too_large, warning, watch,
-    write,
+    ParsedRequest, answer::Opener, component, delete, list, preview, read, sub, too_large, warning,
+    watch, write,
 };
 use crate::{
     Api, BODY_BYTES_MAX, Failure, RequestInfo, ResourceInfo, User, audit::Record,
@@ -62,12 +62,24 @@ async fn answer(api: &Api, parts: Parts, body: Body) -> Result<Response, Failure
     }
     let (verb, headers) = (request.verb, parts.headers);
     let opener = Opener(api.backend.clone());
-    let ask =
-        ParsedRequest { user, verb, resource, info, api_version, query, headers, body, opener };
+    let draft = preview::is_requested(verb, &query)?.then(Default::default);
+    let ask = ParsedRequest {
+        user,
+        verb,
+        resource,
+        info,
+        api_version,
+        query,
+        headers,
+        body,
+        opener,
+        draft,
+    };
     if !ask.takes_any() {
         api.backend.barrier().await.map_err(|failure| ask.unconfirmed(failure))?;
     }
-    let answer = dispatch(api, &ask).await;
+    let answer =
+        dispatch(api, &ask).await.map(|response| preview::respond(&api.view(), &ask, response));
     let Some(warning) = ask.info.deprecation(&ask.api_version) else { return answer };
     let mut response = answer.unwrap_or_else(IntoResponse::into_response);
     warning::add_warning(&mut response, warning);

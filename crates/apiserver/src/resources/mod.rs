@@ -45,6 +45,7 @@ mod list;
 mod managed_fields;
 mod options;
 mod patching;
+mod preview;
 mod propose;
 mod read;
 mod refusal;
@@ -90,6 +91,8 @@ pub(crate) struct ParsedRequest {
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
     opener: answer::Opener,
+    /// With `preview=true`: the commit that the dry run would make, once it is known.
+    draft: Option<std::sync::OnceLock<crate::Draft>>,
 }
 
 impl ParsedRequest {

@@ -91,6 +91,7 @@ async fn created(
     let path = write_path::judge(&view, api.backend.writes(), &change)?;
     if path == write_path::WritePath::Git {
         commit::check_sealable(api, ask, &key)?;
+        commit::preview(api, ask, &key, || [None, Some(sent.clone())]).await?;
     }
     let made = view.kinds().create(&admitted.object);
     let kept = managed_fields::after(api, ask, None, &admitted.object, &made);
@@ -568,6 +569,9 @@ async fn replace_once(
         // are.
         let object = commit::change(api, ask, live, &next).await?;
         return Ok((WriteResult { object, gone: false }, warnings));
+    }
+    if path == write_path::WritePath::Git {
+        commit::preview(api, ask, key, || [Some(live.value()), Some(next.value())]).await?;
     }
     let ops = admission.charges.into_iter().chain(ops).collect();
     let mut written = propose::write(api, &ask.info, key, ops, options.dry_run).await?;

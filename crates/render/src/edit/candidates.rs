@@ -101,7 +101,7 @@ fn images_between(old: &Value, new: &Value, found: &mut Vec<(String, String)>) {
 }
 
 /// Whether an image can be the result of an entry of `images`.
-fn makes(entry: &Value, image: &str) -> bool {
+pub(super) fn makes(entry: &Value, image: &str) -> bool {
     let text = |field: &str| entry.get(field).and_then(Value::as_str).filter(|t| !t.is_empty());
     let (name, tag, digest) = kustomize::image_parts(image);
     let fits =

@@ -91,7 +91,7 @@ impl ObjectPosition {
 }
 
 /// The indexes that lead to an object through lists; empty when the document is the object itself.
-fn list_path(kinds: &Kinds, value: &Value, key: &Key) -> Option<Vec<usize>> {
+pub(super) fn list_path(kinds: &Kinds, value: &Value, key: &Key) -> Option<Vec<usize>> {
     if let Some(items) = value.get("items").and_then(Value::as_array) {
         let found = |(at, item): (usize, &Value)| Some((at, list_path(kinds, item, key)?));
         let (at, mut list_path) = items.iter().enumerate().find_map(found)?;

@@ -53,6 +53,27 @@ pub(super) fn entries<'a>(site: &Site<'a>, change: &Change<'_>) -> Vec<Candidate
     vec![Candidate { at, tree: written.map(|()| tree) }]
 }
 
+/// The file and the line from which a generator takes the value of a key.
+pub(super) fn line_of(site: &Site<'_>, key: &str) -> Option<(String, u32)> {
+    let tree = &mut site.tree();
+    site.generators().find_map(|position| match Entry::of(tree, position).find(tree, key)? {
+        EntryForm::File(_, path) => Some((path, 1)),
+        EntryForm::Literal(number) => {
+            let path = &position.source.path;
+            let positions = crate::yaml::positions(tree.text(path).ok()?.as_bytes());
+            Some((
+                path.clone(),
+                positions.first()?.line_of(&format!("{}.literals[{number}]", position.prefix)),
+            ))
+        }
+        EntryForm::Variables(path) => {
+            let (line, _) =
+                (1..).zip(tree.text(&path).ok()?.lines()).find(|(_, line)| names(line, key))?;
+            Some((path, line))
+        }
+    })
+}
+
 fn decoded(text: &str) -> Option<String> {
     String::from_utf8(STANDARD.decode(text).ok()?).ok()
 }

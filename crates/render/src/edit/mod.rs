@@ -19,6 +19,7 @@ mod lists;
 pub(super) mod node;
 mod patches;
 mod proof;
+mod provenance;
 mod repository;
 mod secret;
 mod site;
@@ -38,6 +39,7 @@ pub use self::{
     lean::as_written,
     lists::{KUSTOMIZATION_NAMES, new_file, with_resource},
     proof::{Rewritten, with_file},
+    provenance::provenance,
     repository::Repository,
     tree::Changes,
 };

@@ -11,7 +11,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use git::hook::HookMessage;
 use gitops::{PlanMode, SourceSync};
 use model::{CommitId, CommitName, MAIN_SOURCE};
-use report::{BranchLine, PlanReport};
+use report::{BranchLine, PlanReport, manifest::ManifestReport};
 
 use super::Backend;
 use crate::http::leader_client::{SyncScope, forward_commit, forward_draft, forward_rollback};
@@ -117,6 +117,16 @@ impl GitOpsBackend for Backend {
             let view = self.store.view();
             let Some(origin) = view.origin(&key) else { return Ok(None) };
             let found = self.source(&origin.source)?.pushed_manifest(key, &view).await;
+            found.map_err(|e| Failure::unavailable(e.to_string()))
+        }
+        .boxed()
+    }
+
+    fn manifest(&self, key: model::Key) -> BoxFuture<'_, Result<Option<ManifestReport>, Failure>> {
+        async move {
+            let view = self.store.view();
+            let Some(origin) = view.origin(&key) else { return Ok(None) };
+            let found = self.source(&origin.source)?.manifest(key, &view).await;
             found.map_err(|e| Failure::unavailable(e.to_string()))
         }
         .boxed()

@@ -42,6 +42,30 @@ pub(crate) struct EditBase<'a> {
 }
 
 impl EditBase<'_> {
+    /// Gives `work` access to the files of the commit.
+    pub(crate) fn with_repository<T>(
+        &self,
+        now: &Rewritten,
+        work: impl FnOnce(&Repository<'_>) -> T,
+    ) -> T {
+        let EditBase { known, view, source, spec, .. } = *self;
+        let kinds = admit::kinds(view, source, &now.manifests);
+        let options = admit::options(view, source);
+        let repository = Repository {
+            options: &options,
+            kinds: &kinds,
+            root: &spec.path,
+            stays_in_root: false,
+            helm: spec.helm.as_ref(),
+            release: self.release,
+            find: &|path| self.find(path),
+            is_plain: &|path| known.is_plain(path),
+            readers: &|path| known.readers(path),
+            new_file: &|value| plaintext_file::new_file(self, &kinds, value),
+        };
+        work(&repository)
+    }
+
     /// The file or directory at a path of the commit.
     pub(super) fn find(&self, path: &str) -> PathContent {
         if self.begins {
@@ -190,29 +214,18 @@ fn rewrite(
     key: &Key,
     edit: impl FnOnce(Option<&Object>) -> Result<edit::Edit, CommitFailure>,
 ) -> Result<(Rewritten, edit::Edit), CommitFailure> {
-    let EditBase { known, view, source, spec, .. } = *edit_base;
     let refused = |problem: Problem| CommitFailure::Refused(vec![problem]);
-    let kinds = admit::kinds(view, source, &now.manifests);
-    let options = admit::options(view, source);
-    let repository = Repository {
-        options: &options,
-        kinds: &kinds,
-        root: &spec.path,
-        stays_in_root,
-        helm: spec.helm.as_ref(),
-        release: edit_base.release,
-        find: &|path| edit_base.find(path),
-        is_plain: &|path| known.is_plain(path),
-        readers: &|path| known.readers(path),
-        new_file: &|value| plaintext_file::new_file(edit_base, &kinds, value),
-    };
-    let plaintext = PlaintextFile::open(edit_base, &repository, now, key).map_err(refused)?;
-    let manifests = plaintext.plain.manifests.with_custom(&kinds, &mut BTreeSet::new());
-    let change = edit(manifests.object(key).map(|found| found.object).as_ref())?;
-    let find = |path: &str| plaintext.find(path).unwrap_or_else(|| edit_base.find(path));
-    let opened = Repository { find: &find, ..repository };
-    let made = edit::rewrite(&opened, &plaintext.plain, key, &change).map_err(refused)?;
-    Ok((plaintext.seal(made).map_err(refused)?, change))
+    edit_base.with_repository(now, |repository| {
+        let repository = Repository { stays_in_root, ..*repository };
+        let plaintext = PlaintextFile::open(edit_base, &repository, now, key).map_err(refused)?;
+        let manifests =
+            plaintext.plain.manifests.with_custom(repository.kinds, &mut BTreeSet::new());
+        let change = edit(manifests.object(key).map(|found| found.object).as_ref())?;
+        let find = |path: &str| plaintext.find(path).unwrap_or_else(|| edit_base.find(path));
+        let opened = Repository { find: &find, ..repository };
+        let made = edit::rewrite(&opened, &plaintext.plain, key, &change).map_err(refused)?;
+        Ok((plaintext.seal(made).map_err(refused)?, change))
+    })
 }
 
 /// The file changes that make one edit to an object of a source.

@@ -34,8 +34,7 @@ use self::{
     gather::{CommitDraft, WriteOutcome, gather, gather_until},
     queue::Answer,
 };
-use super::repository::SourceRepository;
-use crate::{clock, error::Error, source::SourceSync, status::status_writer};
+use crate::{PlanMode, clock, error::Error, source::SourceSync, status::status_writer};
 
 pub(crate) use self::{
     deliver::LocalCommit,
@@ -136,9 +135,10 @@ impl SourceSync {
         self.may_write()?;
         let (view, request) = (self.store.view(), class::with_scopes(request));
         let base = Writer::new(&self.name, self.tip().await?, class::kind(&request)).base(&view)?;
+        let (mirror, is_planned) = (self.mirror.clone(), !request.adopt);
         let drafted = move |edit_base: &EditBase<'_>| {
-            let gathered = gather(edit_base, &[request]);
-            if let Some(WriteOutcome::Refused(why)) = gathered.outcomes.into_iter().next() {
+            let gathered = gather(edit_base, std::slice::from_ref(&request));
+            if let Some(WriteOutcome::Refused(why)) = gathered.outcomes.first().cloned() {
                 return Err(why);
             }
             let is_own = |file: &&String| !Layout::is_kustomization(file);
@@ -152,12 +152,23 @@ impl SourceSync {
                 let one = git::patch(path, old.as_deref(), new.as_deref());
                 patch += &one.map_err(|e| of_git(&e))?;
             }
-            Ok(Draft { patch, file })
+            let (source, subject) = (edit_base.source.to_owned(), gathered.message.subject.clone());
+            // No ref leads to this commit.
+            let commit = store(&mirror, Some(edit_base.known.commit()), gathered, &request.author);
+            Ok((
+                Draft { patch, file, source, subject, plan: None },
+                commit.map_err(|e| of_git(&e))?,
+            ))
         };
         let draft = self.in_repository(&view, move |repository| {
             repository.with_edit_base(Some(&base), drafted)
         });
-        draft.await.and_then(|draft| draft).map_err(unavailable)?
+        let (mut draft, commit) = draft.await.and_then(|draft| draft).map_err(unavailable)??;
+        if let Some(commit) = commit.filter(|_| is_planned) {
+            let plan = self.plan_commit(commit.id, PlanMode::Drafted).await;
+            draft.plan = Some(plan.map_err(|failure| CommitFailure::not_now(failure.message))?);
+        }
+        Ok(draft)
     }
 
     /// Rejects a write when the cluster would reject the resulting commit for its signature.
@@ -192,7 +203,7 @@ impl SourceSync {
             let each = std::mem::take(&mut draft.outcomes);
             let first = requests.first().filter(|_| each.contains(&WriteOutcome::Made));
             let commit =
-                first.map(|first| store(repository, parent.as_ref(), draft, &first.author));
+                first.map(|first| store(&repository.mirror, parent.as_ref(), draft, &first.author));
             Ok((each, commit.transpose().map(Option::flatten)))
         });
         let (each, commit) = stored.await.and_then(|stored| stored).map_err(unavailable)?;
@@ -207,13 +218,12 @@ impl SourceSync {
 /// Stores a draft as a commit, unless it changes no file. Without a parent, it is pushed as the
 /// first commit of the branch, unless another one came first.
 fn store(
-    repository: &SourceRepository,
+    mirror: &git::Mirror,
     parent: Option<&CommitId>,
     CommitDraft { changes, message, .. }: CommitDraft,
     user: &str,
 ) -> git::Result<Option<LocalCommit>> {
-    let (mirror, author, us) =
-        (&repository.mirror, author(user, clock::now()), status_writer::committer());
+    let (author, us) = (author(user, clock::now()), status_writer::committer());
     let id = match parent {
         None => {
             let within = deliver::remote_timeout(WriteKind::Change);

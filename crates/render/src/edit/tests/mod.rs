@@ -2,6 +2,7 @@
 
 mod kustomizations;
 mod objects;
+mod provenance;
 mod random;
 mod text;
 
@@ -76,6 +77,12 @@ impl Files {
     }
 
     fn rewrite(&self, key: &str, edit: &Edit) -> Result<Rewritten, Problem> {
+        self.with_repository(|repository, now| {
+            rewrite(repository, now, &Key::parse(key).unwrap(), edit)
+        })
+    }
+
+    fn with_repository<T>(&self, work: impl FnOnce(&Repository<'_>, &Rewritten) -> T) -> T {
         let (manifests, readers) = self.manifests();
         let layout = self.layout();
         let mut kinds = Kinds::default();
@@ -94,7 +101,7 @@ impl Files {
             stays_in_root: false,
             new_file: &|value| Ok(new_file(&kinds, value)),
         };
-        rewrite(&repository, &Rewritten::nothing(manifests), &Key::parse(key).unwrap(), edit)
+        work(&repository, &Rewritten::nothing(manifests))
     }
 
     /// The files after the edit.

@@ -1,0 +1,88 @@
+//! The lines that set the fields of an object.
+
+use expect_test::expect;
+
+use super::Files;
+use crate::edit::{as_written, provenance};
+
+const WEB: &str = "apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      containers:
+      - name: web
+        image: web:1
+        args: [serve]
+        env:
+        - {name: A, value: same}
+";
+
+const PATCH: &str = "apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  template:
+    spec:
+      containers:
+      - name: web
+        resources: {limits: {cpu: 0.5}}
+        env:
+        - {name: B, value: same}
+";
+
+const OVERLAY: &str = "resources: [base]
+commonAnnotations: {example.org/team: shop}
+replicas: [{name: web, count: 5}]
+images:
+- name: web
+  newTag: '2'
+patches:
+- path: patch.yaml
+- target: {kind: Deployment}
+  patch: |
+    - op: add
+      path: /spec/template/spec/containers/0/args/-
+      value: --verbose
+configMapGenerator:
+- name: settings
+  options: {disableNameSuffixHash: true}
+  literals: [x=1]
+  envs: [settings.env]
+";
+
+/// Each field with its line, and the text of that line.
+fn traced(files: &Files, key: &str) -> String {
+    let object = files.object(key).unwrap().object;
+    let found = files.with_repository(|repository, now| {
+        provenance(repository, now, object.key(), &as_written(repository.kinds, &object))
+    });
+    String::from_iter(found.iter().map(|(pointer, (file, line))| {
+        let text = files.0[file].lines().nth(*line as usize - 1).unwrap().trim();
+        format!("{} {file}:{line} {text}\n", pointer.trim_start_matches("/spec/template"))
+    }))
+}
+
+#[test]
+fn fields_are_traced_through_overlays_patches_and_generators() {
+    let files = Files::of(&[
+        ("base/web.yaml", WEB),
+        ("base/kustomization.yaml", "resources: [web.yaml]"),
+        ("patch.yaml", PATCH),
+        ("kustomization.yaml", OVERLAY),
+        ("settings.env", "# Comment\nz=2\n"),
+    ]);
+    expect![[""]].assert_eq(&traced(&files, "Deployment.apps/default/web"));
+    expect![[""]].assert_eq(&traced(&files, "ConfigMap/default/settings"));
+}
+
+#[test]
+fn fields_are_found_in_a_list_of_a_later_document() {
+    let list = "apiVersion: v1\nkind: List\nitems:\n- apiVersion: v1\n  kind: Secret\n  metadata: {name: key}\n  stringData:\n    tls.key: x\n";
+    let files = Files::of(&[("all.yaml", &format!("{WEB}---\n---\n{list}").replace('\n', "\r\n"))]);
+    expect![[""]].assert_eq(&traced(&files, "Secret/default/key"));
+}
