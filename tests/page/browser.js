@@ -54,6 +54,8 @@ exports.views = ({ commit, kind, namespace, name, node }) => ({
   commit: `#/commits/main/${commit}`,
   workloads: '#/workloads',
   object: `#/objects/${kind}/${namespace}/${name}`,
+  resources: '#/resources',
+  logs: `#/logs/${namespace}/${kind.toLowerCase()}%2F${name}`,
   tree: '#/tree',
   nodes: '#/nodes',
   node: `#/nodes/${node}`,

@@ -221,15 +221,15 @@ const checks = {
     await team.goto(`${SERVER}#/graphs`);
     await team.getByLabel('Token').fill(token);
     await team.getByRole('button', { name: 'Log in' }).click();
-    await team.getByText('Enter one of your namespaces').waitFor();
-    await team.getByLabel('Namespace').fill('shop');
-    await team.keyboard.press('Enter');
     await errorGraph(team).getByRole('link', { name: 'Revert' }).waitFor();
     assert.doesNotMatch(await team.locator('main').innerText(), /default\/web|web\.yaml/);
     await team.getByLabel('Namespace').fill('default');
     await team.keyboard.press('Enter');
-    await team.getByText('Cannot load the graphs').waitFor();
+    await team.getByText('You cannot list the pods and events of default').waitFor();
     assert.equal(await team.getByRole('region').count(), 0);
+    await team.getByLabel('Namespace').fill('shop');
+    await team.keyboard.press('Enter');
+    await errorGraph(team).waitFor();
   },
 };
 

@@ -222,6 +222,7 @@ const checks = {
         .getEntriesByType('resource')
         .concat(performance.getEntriesByType('navigation'))
         .filter(({ name }) => !name.includes('/mainstay/'))
+        .filter(({ startTime }) => startTime < performance.getEntriesByName('first view')[0].startTime)
         .reduce((sum, { transferSize }) => sum + transferSize, 0),
     );
     assert(files + sent < FIRST_VIEW_BYTES_MAX, `${files} + ${sent} bytes`);

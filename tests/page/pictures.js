@@ -35,6 +35,7 @@ async function main() {
   };
   for (const [label, address] of Object.entries(all)) {
     await open(page, address);
+    await page.getByText('Loading…').waitFor({ state: 'detached' });
     await take(label);
   }
   const body = JSON.stringify(enlarged(overview, 1000));

@@ -1,6 +1,8 @@
 // The newest overview of the cluster, and the connection that says when there is a newer one.
 
+import { reportPath, updateScope } from './scope.js';
 import { Refusal, get, lines, send } from './server.js';
+import { stateWord } from './text.js';
 
 /** Milliseconds between two requests for the overview, however often the cluster changes. */
 const PAUSE_MS = 400;
@@ -90,7 +92,7 @@ async function listen(signal, heard) {
   };
   wait();
   try {
-    const answer = await send('mainstay/v1/changes', { signal: either });
+    const answer = await send(reportPath('changes'), { signal: either });
     let isFirst = true;
     for await (const group of lines(answer)) {
       wait();
@@ -116,7 +118,9 @@ async function refresh() {
   do {
     let pause = PAUSE_MS;
     try {
-      const overview = await get('mainstay/v1/overview');
+      const overview = await get(reportPath('overview'));
+      updateScope(overview);
+      for (const line of overview.workloads) line.state = stateWord(line.kind, line.state);
       seen = overview.status.revision;
       cluster.receivedAt = Date.now();
       report({ overview, lostAt: 0, refusal: null });

@@ -27,8 +27,10 @@ const present = (children) =>
 
 /** Makes the children of `parent` what the descriptions say. */
 export function draw(parent, ...children) {
-  update(parent, present(children), parent.namespaceURI === SVG);
+  update(parent, present(children), hasSvgChildren(parent));
 }
+
+const hasSvgChildren = (node) => node.namespaceURI === SVG && node.localName !== 'foreignObject';
 
 function create(wanted, inSvg) {
   if (typeof wanted !== 'object') return document.createTextNode(String(wanted));
@@ -39,7 +41,7 @@ function create(wanted, inSvg) {
     wanted.mount(node);
     return node;
   }
-  for (const child of wanted.children) node.appendChild(create(child, isSvg));
+  for (const child of wanted.children) node.appendChild(create(child, hasSvgChildren(node)));
   drawn.set(node, wanted.children);
   return node;
 }
@@ -87,18 +89,19 @@ function update(parent, next, inSvg) {
   next.forEach((wanted, place) => {
     const at = matches[place];
     const node = at < 0 ? create(wanted, inSvg) : nodes[at];
-    if (at >= 0) change(node, old[at], wanted, inSvg);
+    if (at >= 0) change(node, old[at], wanted);
     if (node === cursor) cursor = cursor.nextSibling;
     else parent.insertBefore(node, cursor);
   });
   drawn.set(parent, next);
 }
 
-function change(node, old, wanted, inSvg) {
+function change(node, old, wanted) {
+  if (old === wanted) return;
   if (typeof wanted !== 'object') {
-    if (old !== wanted) node.data = String(wanted);
+    node.data = String(wanted);
     return;
   }
   setAttributes(node, old.attributes, wanted.attributes);
-  if (!wanted.mount) update(node, wanted.children, inSvg || wanted.tag === 'svg');
+  if (!wanted.mount) update(node, wanted.children, hasSvgChildren(node));
 }

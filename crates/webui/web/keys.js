@@ -1,5 +1,7 @@
 // Keys for people who do not want to leave the keyboard.
 
+const ROWS = 'main tbody tr > :first-child a, main summary:not(nav *), main .resource-graph a';
+
 const KEYS = {
   '/': () => {
     const field = document.querySelector('main .search');
@@ -13,6 +15,7 @@ const KEYS = {
   m: () => (location.hash = '#/graphs'),
   c: () => (location.hash = '#/commits'),
   w: () => (location.hash = '#/workloads'),
+  r: () => (location.hash = '#/resources'),
   n: () => (location.hash = '#/nodes'),
   b: () => (location.hash = '#/branches'),
   e: () => (location.hash = '#/events'),
@@ -20,9 +23,7 @@ const KEYS = {
 
 /** Moves the focus to the next or the previous row. `Enter` then follows its link. */
 function step(by) {
-  const links = [...document.querySelectorAll('main tbody tr > :first-child a, main summary')].filter(
-    (link) => link.checkVisibility?.() ?? true,
-  );
+  const links = [...document.querySelectorAll(ROWS)].filter((link) => link.checkVisibility?.() ?? true);
   const at = links.indexOf(document.activeElement);
   const next = links[at < 0 ? (by > 0 ? 0 : links.length - 1) : at + by];
   next?.focus();
@@ -31,9 +32,10 @@ function step(by) {
 
 export function listen() {
   document.addEventListener('keydown', (event) => {
-    const { target } = event;
+    // An editor is in a shadow root.
+    const [target] = event.composedPath();
     if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector('dialog[open]')) return;
-    if (target.closest('input, textarea, select, .screen')) {
+    if (target.closest('input, textarea, select, [contenteditable], .screen')) {
       if (event.key === 'Escape' && target.matches('.search')) {
         // The browser would empty the field.
         event.preventDefault();

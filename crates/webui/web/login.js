@@ -3,12 +3,35 @@
 import { forget } from './access.js';
 import { cluster, reconnect } from './cluster.js';
 import { h } from './draw.js';
+import { chooseNamespace, chosenNamespace, forgetNamespace } from './scope.js';
 import { forgetToken, keepToken, token } from './server.js';
 
-/** The form, or the sentence of the server when it knows the user and refuses the request. */
-export function login() {
-  const { status, message } = cluster.refusal;
-  const refused = status === 403 ? message : token() && 'The server rejected this token.';
+/** Asks for a token, or for a namespace if the server knows the user and rejects the request. */
+export const login = () => (cluster.refusal.status === 403 ? namespaceForm() : tokenForm());
+
+/** The attributes of a field for a namespace: a restricted user may not list them. */
+export const NAMESPACE_FIELD = { name: 'namespace', spellcheck: 'false', autocapitalize: 'off' };
+
+export function submitNamespace(event) {
+  event.preventDefault();
+  chooseNamespace(new FormData(event.target).get('namespace'));
+}
+
+function namespaceForm() {
+  const chosen = chosenNamespace();
+  return h(
+    'form',
+    { class: 'login', key: 'namespace', onsubmit: submitNamespace },
+    h('h1', { tabindex: '-1' }, 'Choose a namespace'),
+    h('p', 'You cannot read the whole cluster. Enter one of your namespaces.'),
+    chosen ? h('p', { class: 'error', role: 'alert' }, `You cannot list the pods and events of ${chosen}.`) : null,
+    h('label', 'Namespace', h('input', { ...NAMESPACE_FIELD, required: true })),
+    h('div', { class: 'buttons' }, h('button', { class: 'main' }, 'Open')),
+  );
+}
+
+function tokenForm() {
+  const refused = token() && 'The server rejected this token.';
   const submit = (event) => {
     event.preventDefault();
     keepToken(new FormData(event.target).get('token').trim());
@@ -19,7 +42,6 @@ export function login() {
     { class: 'login', onsubmit: submit },
     h('h1', { tabindex: '-1' }, 'Log in'),
     refused ? h('p', { class: 'error', role: 'alert' }, refused) : null,
-    status === 403 ? h('p', h('a', { href: '#/graphs' }, 'Open the graphs of one of your namespaces')) : null,
     h('label', 'Token', h('input', { name: 'token', type: 'password', required: true, autocomplete: 'off' })),
     h(
       'p',
@@ -37,6 +59,7 @@ export function login() {
 /** Asks for everything as another user. */
 function enter() {
   forget();
+  forgetNamespace();
   cluster.refusal = null;
   reconnect();
 }
@@ -44,5 +67,6 @@ function enter() {
 /** Forgets the token, and everything that was seen with it. */
 export function leave() {
   forgetToken();
+  forgetNamespace();
   location.reload();
 }

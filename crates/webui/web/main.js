@@ -4,20 +4,20 @@ import { onAnswer, user } from './access.js';
 import { cluster, follow } from './cluster.js';
 import { draw, h } from './draw.js';
 import * as keys from './keys.js';
-import { leave, login } from './login.js';
+import { NAMESPACE_FIELD, leave, login, submitNamespace } from './login.js';
 import { keepScroll, restoreScroll, route } from './routes.js';
+import { chooseNamespace, chosenNamespace, scope } from './scope.js';
 import { token } from './server.js';
-import { short, span, words } from './text.js';
+import { short, span } from './text.js';
 import { commit } from './views/commit.js';
 import { commits } from './views/commits.js';
-import { node, nodes } from './views/nodes.js';
 import { overview } from './views/overview.js';
 
 /**
  * The views by the first part of their address; the second one is for a single thing. Some are loaded
  * after the first view, which is there sooner without them.
  */
-const VIEWS = { '': [overview], commits: [commits, commit], nodes: [nodes, node] };
+const VIEWS = { '': [overview], commits: [commits, commit] };
 
 /** Loads the other views. Without a server there are only those above. */
 async function loadOthers() {
@@ -25,14 +25,25 @@ async function loadOthers() {
   Object.assign(VIEWS, others?.VIEWS);
 }
 
-/** Loads the graphs and their chart library, only for those who open them. */
-async function loadGraphs() {
-  const loaded = await import('./views/graphs.js').catch(() => null);
-  if (loaded) VIEWS.graphs = [loaded.graphs];
+/** Larger views, which are loaded only for those who open them. */
+const ON_DEMAND = new Map([
+  ['graphs', async () => [(await import('./views/graphs.js')).graphs]],
+  ['logs', async () => [(await import('./views/logs.js')).logs]],
+  ['objects', async () => [overview, (await import('./views/object.js')).object]],
+  ['resources', async () => [(await import('./views/resources.js')).resources]],
+  ['terminal', async () => [(await import('./views/terminal.js')).terminal]],
+]);
+
+async function loadView(name) {
+  if (!ON_DEMAND.has(name)) return loadOthers();
+  const failed = (cause) => [
+    { name: 'Cannot load this view', load: () => Promise.reject(new Error(`${cause.message}. Reload the page.`)) },
+  ];
+  VIEWS[name] = await ON_DEMAND.get(name)().catch(failed);
 }
 
-/** Whether a user who may not read the overview is at the graphs, which work for a single namespace. */
-const isGraphsOnly = () => cluster.refusal?.status === 403 && route().parts[0] === 'graphs';
+/** The views that have nothing to show for a single namespace. */
+const CLUSTER_VIEWS = ['nodes', 'branches'];
 
 /** The views that the head of the page links to. */
 const LINKS = [
@@ -40,6 +51,7 @@ const LINKS = [
   ['graphs', 'Graphs'],
   ['commits', 'Commits'],
   ['workloads', 'Workloads'],
+  ['resources', 'Resources'],
   ['tree', 'Tree'],
   ['nodes', 'Nodes'],
   ['branches', 'Branches'],
@@ -70,7 +82,7 @@ async function show() {
   const [name = '', ...rest] = parts;
   const mine = { parts: rest, values, rows: history.state?.rows ?? ROWS, ended: new AbortController() };
   open = mine;
-  if (!VIEWS[name]) await (name === 'graphs' ? loadGraphs() : loadOthers());
+  if (!VIEWS[name]) await loadView(name);
   const [list, single = list] = VIEWS[name] ?? [overview];
   const view = rest.length ? single : list;
   mine.view = view;
@@ -85,8 +97,10 @@ async function show() {
 /** After a step to another view, the keyboard and a screen reader go on there. */
 async function enter() {
   await show();
-  // On a telephone not all links to the views fit.
-  document.querySelector('#views [aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'nearest' });
+  // On a telephone not all links to the views fit, and no screen fits all kinds.
+  for (const link of document.querySelectorAll(':is(#views, .kinds) [aria-current]')) {
+    link.scrollIntoView({ block: 'nearest', inline: 'nearest' });
+  }
   main.querySelector(open.values.has('search') ? '.search' : 'h1')?.focus({ preventScroll: true });
 }
 
@@ -130,7 +144,7 @@ function grow() {
 
 function redraw() {
   links();
-  if (cluster.refusal && !isGraphsOnly()) {
+  if (cluster.refusal) {
     draw(main, login());
     return;
   }
@@ -140,7 +154,7 @@ function redraw() {
   const problem = error ? h('p', { class: 'error', role: 'alert', key: 'error' }, error.message) : null;
   if (error && !data) {
     draw(main, h('h1', { tabindex: '-1' }, view.name), problem);
-  } else if (cluster.overview ? data !== undefined || !view.load : isGraphsOnly() && data) {
+  } else if (cluster.overview && (data !== undefined || !view.load)) {
     const key = location.hash.split('?')[0];
     draw(main, h('div', { class: `view ${view.look ?? ''}`, key }, problem, view.draw(open, redraw)));
   }
@@ -162,10 +176,10 @@ function redrawSoon() {
 
 function links() {
   const first = route().parts[0] ?? '';
-  const current = { objects: 'workloads', logs: 'workloads', terminal: 'workloads' }[first] ?? first;
+  const current = { objects: 'resources', logs: 'workloads', terminal: 'workloads' }[first] ?? first;
   draw(
     document.getElementById('views'),
-    LINKS.map(([name, label]) =>
+    LINKS.filter(([name]) => !scope.isRestricted || !CLUSTER_VIEWS.includes(name)).map(([name, label]) =>
       h(
         'a',
         {
@@ -202,15 +216,20 @@ let last = '';
 function announce() {
   const newest = cluster.overview?.commits[0];
   if (!newest) return;
-  const text = `${short(newest.commit)} ${words(newest.state)}: ${newest.subject}`;
+  const text = `${short(newest.commit)} ${newest.state}: ${newest.subject}`;
   if (last && last !== text) document.getElementById('news').textContent = text;
   last = text;
 }
 
 async function whoami() {
   const name = await user().catch(() => null);
+  const home = /^system:serviceaccount:([^:]+):/.exec(name)?.[1];
+  if (home && cluster.refusal?.status === 403 && !chosenNamespace()) chooseNamespace(home);
+  const field = h('input', { ...NAMESPACE_FIELD, value: scope.namespace, size: 10 });
   draw(
     document.getElementById('user'),
+    scope.isRestricted &&
+      h('form', { onsubmit: submitNamespace }, h('label', { class: 'choice' }, 'Namespace', field)),
     h('span', { title: 'Current user' }, name),
     token() ? h('button', { type: 'button', onclick: leave }, 'Log out') : null,
     h(
@@ -233,12 +252,12 @@ keepScroll(() => open.rows);
 addEventListener('scroll', grow, { passive: true });
 keys.listen();
 onAnswer(redrawSoon);
+addEventListener('redraw', redrawSoon);
 addEventListener('hashchange', enter);
 setInterval(() => document.hidden || (connection(), redraw()), AGES_MS);
 let isKnown = false;
 follow(async () => {
   if (!isKnown && cluster.refusal?.status === 403) whoami();
-  if (!isKnown && isGraphsOnly()) await show();
   if (isKnown || !cluster.overview) {
     update();
     return;

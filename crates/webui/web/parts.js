@@ -3,7 +3,7 @@
 import { now } from './cluster.js';
 import { h } from './draw.js';
 import { keepValue } from './routes.js';
-import { ago, clock, parseObject, short, words } from './text.js';
+import { ago, clock, parseObject, short } from './text.js';
 
 /** The tones of a state, each with a shape of its own, so that no one needs to see the colour. */
 const SHAPES = {
@@ -73,7 +73,7 @@ export function mark(name) {
 
 /** A state as shape and word. */
 export const state = (name, word) =>
-  h('span', { class: `state ${name}` }, mark(name), h('span', words(word)));
+  h('span', { class: `state ${name}` }, mark(name), h('span', word));
 
 /** A time as an age; the exact time is its title. */
 export function when(at) {

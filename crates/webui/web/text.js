@@ -63,8 +63,9 @@ export function parseObject(text) {
     : { kind, namespace: first, name: second };
 }
 
-/** A word of the API as people write it: `TakenBack` is `Taken back`. */
-export const words = (name) => name.replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
+/** A finished rollout is `Complete` in reports, but that word means a Job that has exited. */
+export const stateWord = (kind, text) =>
+  /^(Deployment|\w+Set|ReplicationController)$/.test(kind) ? text.replace(/\bComplete\b/, 'Available') : text;
 
 /** Whether every word of a search is in one of the texts. */
 export function matches(search, ...texts) {

@@ -2,6 +2,7 @@
 
 import * as actions from '../actions.js';
 import { activeRelease, recordedRelease, releaseCard } from '../canary.js';
+import { crashReport, findCrashes, isAboutExit } from '../crashes.js';
 import { h } from '../draw.js';
 import {
   commitLink,
@@ -14,23 +15,24 @@ import {
   when,
 } from '../parts.js';
 import { plan } from '../plan.js';
-import { get, query } from '../server.js';
-import { clock, span, words } from '../text.js';
+import { reportPath } from '../scope.js';
+import { get } from '../server.js';
+import { clock, parseObject, span } from '../text.js';
 
 export const commit = {
   name: 'Commit',
   async load({ parts: [source, id], data }) {
-    const lines = await get(`mainstay/v1/commits${query({ source })}`);
+    const lines = await get(reportPath('commits', { source }));
     const line = lines.find(({ commit: one }) => one.startsWith(id));
     if (!line) throw new Error(`Commit ${id} was not found in source ${source}.`);
-    const recorded = await recordedRelease(source, line.commit);
+    const [recorded, evidence] = await Promise.all([recordedRelease(source, line.commit), evidenceOf(line)]);
     // What a commit changed never changes.
     const known = data?.difference;
-    if (known && !known.error) return { line, recorded, difference: known };
-    const path = `mainstay/v1/commits/${line.commit}/difference${query({ source })}`;
-    return { line, recorded, difference: await get(path).catch((error) => ({ error })) };
+    if (known && !known.error) return { line, recorded, evidence, difference: known };
+    const path = reportPath(`commits/${line.commit}/difference`, { source });
+    return { line, recorded, evidence, difference: await get(path).catch((error) => ({ error })) };
   },
-  draw({ data: { line, recorded, difference }, parts: [source] }) {
+  draw({ data: { line, recorded, evidence, difference }, parts: [source] }) {
     const release = activeRelease(source, line.commit) ?? recorded;
     const warnings = (line.warnings ?? []).filter(({ message }) => message !== line.blockedRollback?.message);
     return [
@@ -55,21 +57,24 @@ export const commit = {
           state(commitTone(line), line.failure ? 'Rolled back' : line.state),
           line.running ? h('span', { class: 'tag' }, 'applied') : null,
         ),
+        headline(line, evidence),
         steps(line.steps),
-        headline(line),
       ),
       facts(line, source),
       release ? releaseCard(release) : null,
       line.problems.length ? section('Problems', problems(line.problems)) : null,
       warnings.length ? section('Warnings', problems(warnings, 'Warnings')) : null,
-      line.failure ? section('Rollback reason', failure(withoutRepeats(line), source)) : null,
+      line.failure ? section('Rollback', failure(withoutRepeats(line), source)) : null,
       section(
         'Diff',
-        difference.error ? h('p', { class: 'empty' }, difference.error.message) : plan(difference),
+        difference.error ? h('p', { class: 'empty' }, whyNoDiff(difference.error)) : plan(difference),
       ),
     ];
   },
 };
+
+const whyNoDiff = ({ status, message }) =>
+  status === 403 ? 'You do not have permission to see the diffs of this source.' : message;
 
 /** Why the failed rollout of a commit was not rolled back, with the button that reverts it anyway. */
 export const blockedNotice = ({ commit: id, blockedRollback }, source) =>
@@ -82,22 +87,30 @@ export const blockedNotice = ({ commit: id, blockedRollback }, source) =>
   );
 
 /** The message of a commit, without the part that its `blockedNotice` shows. */
-export const ownMessage = ({ message = '', blockedRollback }) =>
+const ownMessage = ({ message = '', blockedRollback }) =>
   blockedRollback ? message.replace(`; ${blockedRollback.message}`, '') : message;
 
-/** Whether a line of evidence says how a container ended, with its own last words. */
-const isExit = (text) => /^pod \S+, container \S+: exit code /.test(text);
+/** What was recorded about a failure; without a rollback, the crashes of the pods that the commit waits for. */
+async function evidenceOf({ failure, message = '' }) {
+  if (failure || !message.includes('pod ')) return failure?.evidence ?? [];
+  const events = await get(reportPath('events')).catch(() => []);
+  const words = new Set(message.split(/[\s:;,/]+/));
+  return events
+    .map((event) => ({ ...event, ...parseObject(event.object) }))
+    .filter(({ kind, namespace, name }) => kind === 'Pod' && words.has(namespace) && words.has(name))
+    .map((event) => `pod ${event.name}: ${event.reason}: ${event.message}`)
+    .reverse();
+}
 
 /** Whether a text only repeats a row of the commit's problems. */
 const isRepeat = (line, text) => line.problems.some(({ message }) => text.includes(message));
 
 /** The message of a commit; for a failed one, the errors of its containers. */
-function headline(line) {
-  const exits = (line.failure?.evidence ?? []).filter(isExit);
-  if (exits.length) return exits.map((text) => h('p', { class: 'message', key: text }, h('code', text)));
+export function headline(line, evidence = line.failure?.evidence ?? []) {
+  const crashes = findCrashes(evidence).map(crashReport);
   const message = ownMessage(line);
-  const isShownBelow = line.failure && isRepeat(line, message);
-  return message && !isShownBelow ? h('p', { class: 'message' }, message) : null;
+  const isShownBelow = line.failure ? isRepeat(line, message) : line.problems.some((one) => one.message === message);
+  return [crashes, message && !isShownBelow ? h('p', { class: 'message' }, message) : null];
 }
 
 /** The failure of a commit without what the page shows above it. */
@@ -106,7 +119,7 @@ function withoutRepeats(line) {
   return {
     ...line.failure,
     problem: isRepeat(line, problem) ? null : problem,
-    evidence: evidence.filter((text) => !isExit(text) && !isRepeat(line, text)),
+    evidence: evidence.filter((text) => !isAboutExit(text) && !isRepeat(line, text)),
   };
 }
 
@@ -117,8 +130,9 @@ const canBeApproved = ({ state: word, problems: list }) =>
     list.length > 0 &&
     list.every(({ message }) => message.includes('Prune-Approved: yes')));
 
-/** The steps of a commit, with the time that each took. */
+/** The steps of a commit, with the time that each took. A namespace's view of a commit has none. */
 export function steps(list) {
+  if (!list) return null;
   const one = (step, at) => {
     const before = list.slice(0, at).findLast((other) => other.at);
     const took = step.at && before ? span(Date.parse(step.at) - Date.parse(before.at)) : null;
@@ -131,7 +145,7 @@ export function steps(list) {
         'aria-current': look === 'current' ? 'step' : null,
         title: step.at ? clock(step.at) : null,
       },
-      h('span', { class: 'name' }, words(step.name)),
+      h('span', { class: 'name' }, step.name === 'TakenBack' ? 'Rolled back' : step.name),
       h(
         'span',
         { class: 'took' },

@@ -3,12 +3,13 @@
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
 import { commitTone, firstOf, hrefs, search, state, table, title, when } from '../parts.js';
-import { get, query } from '../server.js';
+import { reportPath } from '../scope.js';
+import { get } from '../server.js';
 import { matches, short, span } from '../text.js';
 
 export const commits = {
   name: 'Commits',
-  load: ({ values }) => get(`mainstay/v1/commits${query({ source: values.get('source') })}`),
+  load: ({ values }) => get(reportPath('commits', { source: values.get('source') ?? 'main' })),
   draw(open, redraw) {
     const { data, values } = open;
     const source = values.get('source') ?? 'main';

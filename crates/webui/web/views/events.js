@@ -2,20 +2,24 @@
 
 import { h } from '../draw.js';
 import { firstOf, objectLink, search, state, table, title, when } from '../parts.js';
+import { namespaceFilter, namespaceOf } from '../resources/filters.js';
+import { reportPath } from '../scope.js';
 import { get } from '../server.js';
-import { matches } from '../text.js';
+import { matches, parseObject } from '../text.js';
 
 export const events = {
   name: 'Events',
-  load: () => get('mainstay/v1/events'),
+  load: () => get(reportPath('events')),
   draw(open, redraw) {
     const { data, values } = open;
     const wanted = values.get('filter') ?? '';
+    const namespace = namespaceOf(open);
     const found = data
+      .filter((event) => !namespace || parseObject(event.object).namespace === namespace)
       .filter((event) => matches(wanted, event.object, event.reason, event.message))
       .reverse();
     return [
-      title('Events', search('Search events', open, redraw)),
+      title('Events', namespaceFilter(open, redraw), search('Search events', open, redraw)),
       eventRows(firstOf(open, found), 'No recent events.'),
     ];
   },

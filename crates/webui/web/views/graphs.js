@@ -1,12 +1,13 @@
 // Traffic and resource usage over time, with the commits that may have changed them.
 
-import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
 import { Chart, kindOf, symbol } from '../graphs/chart.js';
 import { MEASURES } from '../graphs/data.js';
 import { commitLink, mark, table, title } from '../parts.js';
+import { namespaceFilter, namespaceOf } from '../resources/filters.js';
 import { keepValue } from '../routes.js';
 import { Refusal, get, query } from '../server.js';
+import { loadStyles } from '../styles.js';
 import { clock } from '../text.js';
 
 /** @import { Graphs, Mark, Measure } from '../graphs/data.js' */
@@ -30,13 +31,6 @@ const RANGES = [
   { id: '30d', label: 'Last 30 days', seconds: 30 * 24 * HOUR },
 ];
 
-/** @param {string} href */
-const loadStyles = (href) =>
-  new Promise((done) => {
-    const properties = { rel: 'stylesheet', href, onload: done, onerror: done };
-    document.head.append(Object.assign(document.createElement('link'), properties));
-  });
-
 await Promise.all(['vendor/uplot.css', 'graphs/graphs.css'].map(loadStyles));
 
 /** @param {Open} open */
@@ -44,7 +38,7 @@ const rangeOf = ({ values }) => RANGES.find(({ id }) => id === values.get('range
 
 /** @param {Open} open */
 const pathOf = (open) =>
-  `mainstay/v1/graphs${query({ seconds: rangeOf(open).seconds, namespace: open.values.get('namespace') })}`;
+  `mainstay/v1/graphs${query({ seconds: rangeOf(open).seconds, namespace: namespaceOf(open) })}`;
 
 /**
  * Never fails, so that the controls stay and the user can choose something else.
@@ -53,9 +47,6 @@ const pathOf = (open) =>
  */
 async function load(open) {
   const path = pathOf(open);
-  if (cluster.refusal && !open.values.get('namespace')) {
-    return { path, problem: 'You cannot read the whole cluster. Enter one of your namespaces.' };
-  }
   const loaded = await get(path, { signal: open.ended.signal }).then(
     (graphs) => ({ path, graphs }),
     (error) => {
@@ -93,7 +84,7 @@ export const graphs = {
     return [
       title(
         'Graphs',
-        namespaceChoice(open, choose),
+        namespaceFilter(open, refresh),
         rangeChoice(open, choose),
         h('button', { type: 'button', onclick: refresh }, 'Refresh'),
       ),
@@ -112,25 +103,6 @@ export const graphs = {
     ];
   },
 };
-
-/**
- * A list of the namespaces, or a text field for a user who may not list them.
- * @param {Open} open
- * @param {Choose} choose
- */
-function namespaceChoice({ values }, choose) {
-  const chosen = values.get('namespace') ?? '';
-  const onchange = (/** @type {Change} */ { target }) => choose('namespace', target.value.trim());
-  const overview = /** @type {{ workloads: { namespace?: string }[] } | null} */ (cluster.overview);
-  const names = new Set(['', chosen, ...(overview?.workloads ?? []).map(({ namespace }) => namespace ?? '')]);
-  const options = [...names]
-    .sort()
-    .map((name) => h('option', { key: name, value: name, selected: name === chosen }, name || 'All'));
-  const field = overview
-    ? h('select', { onchange }, options)
-    : h('input', { value: chosen, spellcheck: 'false', autocapitalize: 'off', onchange });
-  return h('label', { class: 'choice' }, 'Namespace', field);
-}
 
 /**
  * @param {Open} open

@@ -1,107 +1,160 @@
-// The log of a pod, as it comes.
+// The logs of a pod or of all pods of a workload, with search.
 
-import { h } from '../draw.js';
-import { title } from '../parts.js';
-import { keepValue } from '../routes.js';
-import { get, lines, query, send } from '../server.js';
+import { draw, h } from '../draw.js';
+import { search, title } from '../parts.js';
+import { findKind } from '../resources/api.js';
+import { link } from '../resources/fields.js';
+import { checkbox, selectFilter } from '../resources/filters.js';
+import { containersOf } from '../resources/pods.js';
+import { Tail } from '../resources/tail.js';
+import { loadStyles } from '../styles.js';
+import { count, grouped } from '../text.js';
 
-/** Most lines that the page keeps, and the lines that it begins with. */
-const LINES_MAX = 5_000;
-const TAIL_LINES = 500;
+/** @import { Kind } from '../resources/api.js' */
+/** @import { Line } from '../resources/tail.js' */
+
+/**
+ * @typedef {object} Open
+ * @property {string[]} parts
+ * @property {URLSearchParams} values
+ * @property {AbortController} ended
+ * @property {Kind} data
+ * @property {{ tail: Tail, stop: AbortController }} [followed]
+ * @property {HTMLElement} [screen]
+ */
+
+/** @typedef {{ pattern: RegExp | null, pods: string[] | null, hasContainer: boolean, hasTime: boolean }} Format */
+
+await loadStyles('resources/resources.css');
+
 /** Pixels from the end within which new lines keep the end in sight. */
 const END_PIXELS = 40;
+const COLORS = 5;
 
 export const logs = {
   name: 'Logs',
   keeps: true,
-  look: 'full',
-  async load({ parts: [namespace, object] }) {
-    const [kind, name] = object.split('/');
-    if (kind !== 'pod') return { containers: [] };
-    const pod = await get(`api/v1/namespaces/${namespace}/pods/${name}`).catch(() => null);
-    const { containers = [], initContainers = [] } = pod?.spec ?? {};
-    return { containers: [...containers, ...initContainers].map((container) => container.name) };
-  },
-  draw(open, redraw) {
-    const {
-      parts: [namespace, object],
-      values,
-      data: { containers },
-      ended,
-    } = open;
-    const container = values.get('container') ?? containers[0];
-    const previous = values.has('previous');
-    const change = (name, value) => {
-      keepValue(values, name, value);
-      redraw();
+  look: 'full logs',
+  load: (/** @type {Open} */ { parts: [, object = ''] }) => findKind(object.split('/')[0]),
+  /**
+   * @param {Open} open
+   * @param {() => void} changed
+   */
+  draw(open, changed) {
+    const { parts, values, data: kind } = open;
+    const name = parts[1].split('/')[1];
+    const tail = tailOf(open);
+    const pods = tail.pods.map(({ metadata }) => metadata.name);
+    const containers = [...new Set(tail.pods.flatMap(containersOf).map((each) => each.name))];
+    const wanted = values.get('filter');
+    const pattern = wanted ? new RegExp(`(${wanted.replace(/[$()*+.?[\\\]^{|}]/g, '\\$&')})`, 'i') : null;
+    const found = tail.lines.filter(({ text }) => !pattern || pattern.test(text));
+    const format = {
+      pattern,
+      pods: kind.id === 'Pod' ? null : pods,
+      hasContainer: containers.length > 1,
+      hasTime: values.has('timestamps'),
     };
-    const request = {
-      object,
-      namespace,
-      container,
-      previous: previous || null,
-      follow: !previous,
-      tailLines: TAIL_LINES,
-    };
+    const rows = rowsOf(found, format);
+    const mount = (/** @type {HTMLElement} */ node) => (open.screen = node);
+    queueMicrotask(() => open.screen && show(open.screen, rows.length ? rows : h('span', { class: 'end' }, whyEmpty(tail))));
     return [
-      title(
-        h('span', 'Logs for ', object.split('/')[1]),
-        containers.length > 1
-          ? h(
-              'label',
-              { class: 'choice' },
-              'Container',
-              h(
-                'select',
-                { onchange: (event) => change('container', event.target.value) },
-                containers.map((name) => h('option', { value: name, selected: name === container }, name)),
-              ),
-            )
-          : null,
-        h(
-          'label',
-          { class: 'choice' },
-          h('input', {
-            type: 'checkbox',
-            checked: previous,
-            onchange: (event) => change('previous', event.target.checked ? 'yes' : ''),
-          }),
-          'Previous container',
-        ),
+      title(h('span', 'Logs for ', link(kind.id, parts[0], name)), search('Search logs', open, changed)),
+      h(
+        'div',
+        { class: 'facts' },
+        kind.id !== 'Pod' && selectFilter({ values, name: 'pod', label: 'Pod', changed }, pods),
+        containers.length > 1 && selectFilter({ values, name: 'container', label: 'Container', changed }, containers),
+        checkbox({ values, name: 'previous', label: 'Previous container', changed }),
+        checkbox({ values, name: 'timestamps', label: 'Timestamps', changed }),
+        h('span', { class: 'count' }, pattern && `${grouped(found.length)} of `, count(tail.lines.length, 'line')),
+        h('button', { type: 'button', onclick: () => download(`${name}.log`, found) }, 'Download'),
+        tail.problems.size > 0 && h('p', { class: 'error clip', role: 'status' }, [...tail.problems.values()].join(' ')),
       ),
-      h('pre', {
-        class: 'log',
-        key: JSON.stringify(request),
-        tabindex: '0',
-        role: 'log',
-        'aria-label': 'Log',
-        mount: (node) => {
-          // Another container was chosen: the log before it ends.
-          open.other?.abort();
-          open.other = new AbortController();
-          follow(node, request, AbortSignal.any([ended.signal, open.other.signal]));
-        },
-      }),
+      h('pre', { class: 'log', key: open, tabindex: '0', role: 'log', 'aria-label': 'Log', mount }),
     ];
   },
 };
 
-/** Appends the lines of a log until the view is left. */
-async function follow(node, request, signal) {
-  const add = (text, look) => {
-    const atEnd = node.scrollHeight - node.scrollTop - node.clientHeight < END_PIXELS;
-    const line = document.createElement('span');
-    line.className = look;
-    line.textContent = `${text}\n`;
-    node.append(line);
-    while (node.childElementCount > LINES_MAX) node.firstElementChild.remove();
-    if (atEnd) node.scrollTop = node.scrollHeight;
+/**
+ * Follows the logs that the address names, and stops following any others.
+ * @param {Open} open
+ */
+function tailOf(open) {
+  const { parts, values, followed } = open;
+  const [namespace, object, container = ''] = parts;
+  const request = {
+    namespace,
+    object,
+    pod: values.get('pod') ?? '',
+    container: values.get('container') ?? container,
+    previous: values.has('previous'),
   };
-  try {
-    const answer = await send(`mainstay/v1/logs${query(request)}`, { signal });
-    for await (const group of lines(answer)) add(group.join('\n'), 'text');
-    add('End of log.', 'end');
-  } catch (error) {
-    if (!signal.aborted) add(error.message, 'end');
-  }
+  if (followed && JSON.stringify(followed.tail.request) === JSON.stringify(request)) return followed.tail;
+  followed?.stop.abort();
+  const stop = new AbortController();
+  const tail = new Tail(request, AbortSignal.any([open.ended.signal, stop.signal]), () => dispatchEvent(new Event('redraw')));
+  // The controls keep their options, and so the focus.
+  tail.pods = followed?.tail.pods ?? [];
+  open.followed = { tail, stop };
+  tail.follow();
+  return tail;
+}
+
+/** Rows that are described by the same value as before cost nothing to draw again. */
+let described = { format: '', rows: new WeakMap() };
+
+/**
+ * @param {Line[]} lines
+ * @param {Format} format
+ */
+function rowsOf(lines, format) {
+  const key = JSON.stringify([format, format.pattern?.source]);
+  if (described.format !== key) described = { format: key, rows: new WeakMap() };
+  const { rows } = described;
+  return lines.map((line) => rows.get(line) ?? rows.set(line, row(line, format)).get(line));
+}
+
+/**
+ * @param {Line} line
+ * @param {Format} format
+ */
+function row({ id, time, pod, container, text }, { pattern, pods, hasContainer, hasTime }) {
+  const prefix = [pods && pod, hasContainer && container].filter(Boolean).join('/');
+  return h(
+    'div',
+    { key: id },
+    hasTime && time && h('span', { class: 'end' }, `${time.slice(0, 23)}Z `),
+    prefix && h('span', { class: `source-${(pods?.indexOf(pod) ?? 0) % COLORS}` }, `${prefix} `),
+    pattern ? text.split(pattern).map((part, at) => (at % 2 ? h('mark', part) : part)) : text,
+  );
+}
+
+/** @param {Tail} tail */
+function whyEmpty({ isLoaded, lines, pods, request }) {
+  if (lines.length) return 'No matching lines.';
+  if (!isLoaded) return 'Loading…';
+  if (!pods.length) return 'No pods.';
+  return request.previous ? 'No logs of a previous container.' : 'No logs yet.';
+}
+
+/**
+ * @param {HTMLElement} screen
+ * @param {unknown} content
+ */
+function show(screen, content) {
+  const isAtEnd = screen.scrollHeight - screen.scrollTop - screen.clientHeight < END_PIXELS;
+  draw(screen, content);
+  if (isAtEnd) screen.scrollTop = screen.scrollHeight;
+}
+
+/**
+ * @param {string} file
+ * @param {Line[]} lines
+ */
+function download(file, lines) {
+  const texts = lines.map(({ time, pod, container, text }) => `${pod && `${time} ${pod}/${container} `}${text}\n`);
+  const href = URL.createObjectURL(new Blob(texts, { type: 'text/plain' }));
+  Object.assign(document.createElement('a'), { href, download: file }).click();
+  URL.revokeObjectURL(href);
 }

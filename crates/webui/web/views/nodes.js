@@ -2,52 +2,16 @@
 
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
-import { bar, hrefs, objectLink, section, state, table, title, tone } from '../parts.js';
+import { nodeBars, nodeState, nodeTable } from '../node-table.js';
+import { hrefs, objectLink, section, state, table, title, tone } from '../parts.js';
+import { USAGE_COLUMNS, millicores, nodeUsage, podUsage, usageCells, usageKey } from '../resources/usage.js';
 import { get } from '../server.js';
-import { bytes, cores, count, span } from '../text.js';
+import { bytes, cores, count } from '../text.js';
 
 export const nodes = {
   name: 'Nodes',
-  draw: () => [title('Nodes'), nodeTable(cluster.overview.status.nodes)],
+  draw: () => [title('Nodes'), nodeTable(cluster.overview.status.nodes, nodeUsage())],
 };
-
-function nodeState({ ready, schedulable, podsLeaveInSeconds, pressure = [] }) {
-  if (!ready)
-    return [
-      state('bad', 'NotReady'),
-      podsLeaveInSeconds === undefined
-        ? null
-        : h('span', { class: 'quiet' }, ` pods will be evicted in ${span(podsLeaveInSeconds * 1000)}`),
-    ];
-  if (pressure.length) return pressure.map((kind) => state('bad', kind));
-  return schedulable ? state('good', 'Ready') : state('held', 'SchedulingDisabled');
-}
-
-/** A table of nodes, with what their pods ask for. */
-export function nodeTable(list) {
-  return table({
-    caption: 'Nodes',
-    hidden: true,
-    columns: [['Node', 'whole'], 'State', ['CPU', 'amount'], ['Memory', 'amount'], ['Pods', 'amount']],
-    // The status of a namespace has neither servers nor nodes.
-    empty: cluster.overview?.status.log.server
-      ? 'No nodes have joined yet.'
-      : 'Nodes are not shown for a single namespace.',
-    rows: list.map((node) => ({
-      key: node.name,
-      cells: [h('a', { href: hrefs.node(node.name) }, node.name), nodeState(node), ...amounts(node)],
-    })),
-  });
-}
-
-function amounts(node) {
-  const { allocatableCpuMilli: cpu, allocatableMemoryBytes: memory, allocatablePods: pods = 0 } = node;
-  return [
-    bar(node.requestedCpuMilli, cpu, `${cores(node.requestedCpuMilli)} of ${cores(cpu)} cores`),
-    bar(node.requestedMemoryBytes, memory, `${bytes(node.requestedMemoryBytes)} of ${bytes(memory)}`),
-    bar(node.pods, pods, pods ? `${node.pods} of ${pods} pods` : count(node.pods, 'pod')),
-  ];
-}
 
 export const node = {
   name: 'Node',
@@ -62,8 +26,11 @@ export const node = {
     const troubles = (data.conditions ?? []).filter(
       ({ type, status }) => type.endsWith('Ready') !== (status === 'True'),
     );
+    const bars = Object.entries(nodeBars(data, nodeUsage())).map(([label, bar]) => h('div', h('h3', label), bar));
+    const usage = podUsage();
+    const href = hrefs.object({ kind: 'Node', name: data.name });
     return [
-      title(data.name),
+      title(data.name, h('a', { class: 'button', href }, 'Details and YAML')),
       h(
         'p',
         { class: 'facts', key: 'facts' },
@@ -85,7 +52,7 @@ export const node = {
             data.taints.map((taint) => [h('code', taint), ' ']),
           )
         : null,
-      section('Capacity', h('div', { class: 'amounts' }, amounts(data)), h('p', `Free: ${free.join(', ')}.`)),
+      section('Capacity', h('div', { class: 'amounts' }, bars), h('p', `Not requested: ${free.join(', ')}.`)),
       section(
         'Pods',
         table({
@@ -94,8 +61,9 @@ export const node = {
           columns: [
             'Pod',
             'State',
-            ['CPU', 'number'],
-            ['Memory', 'number'],
+            ...USAGE_COLUMNS,
+            ['CPU requests', 'number'],
+            ['Memory requests', 'number'],
             ['Spare replicas', 'number'],
           ],
           empty: 'No pods on this node.',
@@ -107,7 +75,8 @@ export const node = {
                 pod.ready ? 'good' : tone({ settled: false, state: pod.state, message: pod.message }),
                 pod.state,
               ),
-              pod.cpuMilli ? cores(pod.cpuMilli) : '–',
+              ...usageCells(usage.get(usageKey(pod))),
+              pod.cpuMilli ? millicores(pod.cpuMilli / 1000) : '–',
               pod.memoryBytes ? bytes(pod.memoryBytes) : '–',
               pod.fits,
             ],

@@ -1,19 +1,15 @@
-// The views that are loaded after the first one.
+// The views that are loaded after the first one, so that they open even if the server goes down.
 
 import { branches } from './branches.js';
 import { events } from './events.js';
-import { logs } from './logs.js';
-import { object } from './object.js';
-import { terminal } from './terminal.js';
+import { node, nodes } from './nodes.js';
 import { tree } from './tree.js';
 import { workloads } from './workloads.js';
 
 export const VIEWS = {
   workloads: [workloads],
-  objects: [workloads, object],
   tree: [tree],
+  nodes: [nodes, node],
   branches: [branches],
   events: [events],
-  logs: [logs],
-  terminal: [terminal],
 };

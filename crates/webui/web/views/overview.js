@@ -4,6 +4,7 @@ import * as actions from '../actions.js';
 import { releaseCard, releases } from '../canary.js';
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
+import { nodeTable } from '../node-table.js';
 import {
   commitLink,
   commitTone,
@@ -19,10 +20,10 @@ import {
   when,
   worstFirst,
 } from '../parts.js';
+import { scope } from '../scope.js';
 import { clock, count, grouped, span } from '../text.js';
-import { blockedNotice, ownMessage, steps } from './commit.js';
+import { blockedNotice, headline, steps } from './commit.js';
 import { commitRows } from './commits.js';
-import { nodeTable } from './nodes.js';
 
 /** Most workloads that are shown with their names; more of them are squares. */
 const NAMED_MAX = 60;
@@ -56,7 +57,7 @@ export const overview = {
         ),
         h(
           'div',
-          section('Nodes', nodeTable(status.nodes)),
+          scope.isRestricted ? null : section('Nodes', nodeTable(status.nodes)),
           commits.length ? section('Recent commits', commitRows(commits.slice(0, COMMITS_MAX), false)) : null,
         ),
       ),
@@ -138,7 +139,7 @@ function newest([line, ...older], status) {
       when(line.seenAt ?? line.admittedAt),
     ),
     steps(line.steps),
-    line.message ? h('p', { class: 'message' }, ownMessage(line)) : null,
+    headline(line),
     line.problems.length ? problems(line.problems) : null,
     running && running.commit !== line.commit
       ? h(
@@ -171,7 +172,7 @@ function attention(troubles) {
   const rows = troubles.slice(0, TROUBLES_MAX).map((line) => ({
     key: `${line.kind} ${line.namespace ?? ''}/${line.name}`,
     cells: [
-      objectLink(line),
+      [h('span', { class: 'kind' }, line.kind), ' ', objectLink(line)],
       state(tone(line), line.state),
       line.message || `${line.ready} of ${line.desired} ready`,
     ],

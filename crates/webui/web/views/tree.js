@@ -3,8 +3,10 @@
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
 import { commitLink, firstOf, hrefs, mark, objectLink, search, title } from '../parts.js';
+import { namespaceFilter, namespaceOf } from '../resources/filters.js';
+import { reportPath } from '../scope.js';
 import { get } from '../server.js';
-import { count, matches } from '../text.js';
+import { count, matches, parseObject, stateWord } from '../text.js';
 
 /** Most objects whose branches are open at first. */
 const OPEN_MAX = 40;
@@ -14,23 +16,27 @@ const toggled = new Map();
 
 export const tree = {
   name: 'Tree',
-  load: () => get('mainstay/v1/tree'),
+  load: () => get(reportPath('tree')),
   draw(open, redraw) {
     const { data, values } = open;
     const wanted = values.get('filter') ?? '';
-    const found = data.objects.filter((one) => matches(wanted, one.object, one.place ?? '', one.says));
+    const namespace = namespaceOf(open);
+    const found = data.objects
+      .filter((one) => !namespace || parseObject(one.object).namespace === namespace)
+      .filter((one) => matches(wanted, one.object, one.place ?? '', says(one)));
     const isOpen = found.length <= OPEN_MAX;
     const sources = [...Map.groupBy(firstOf(open, found), ({ source = 'main' }) => source)];
     return [
-      title('Tree', search('Search objects', open, redraw)),
+      title('Tree', namespaceFilter(open, redraw), search('Search objects', open, redraw)),
       found.length
         ? null
-        : h('p', { class: 'empty' }, wanted ? 'No matching objects.' : 'No commit has been applied yet.'),
+        : h('p', { class: 'empty' }, wanted || namespace ? 'No matching objects.' : 'No commit has been applied yet.'),
       sources.map(([name, objects]) => source(name, objects, { isOpen, redraw })),
     ];
   },
 };
 
+const says = (one) => stateWord(parseObject(one.object).kind, one.says);
 const isFine = (one) => one.settled && (one.children ?? []).every(isFine);
 const worst = (all) => (all.every(isFine) ? 'good' : all.every(({ settled }) => settled) ? 'busy' : 'bad');
 
@@ -97,7 +103,7 @@ function object(one, source) {
       mark(look),
       h('span', { class: 'kind' }, kind),
       objectLink(one.object),
-      h('span', { class: 'quiet' }, one.says),
+      h('span', { class: 'quiet' }, says(one)),
       one.node
         ? h('span', { class: 'quiet' }, 'on ', h('a', { href: hrefs.node(one.node) }, one.node))
         : null,

@@ -3,6 +3,8 @@
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
 import { commitLink, firstOf, objectLink, search, state, table, title, tone, worstFirst } from '../parts.js';
+import { namespaceFilter, namespaceOf } from '../resources/filters.js';
+import { USAGE_COLUMNS, usageCells, usageKey, workloadUsage } from '../resources/usage.js';
 import { keepValue } from '../routes.js';
 import { count, matches } from '../text.js';
 
@@ -13,14 +15,16 @@ export const workloads = {
     const { workloads: all, others = [] } = cluster.overview;
     const wanted = values.get('filter') ?? '';
     const onlyTroubles = values.get('only') === 'troubles';
+    const namespace = namespaceOf(open);
+    const usage = workloadUsage(namespace);
     const found = (onlyTroubles ? [...others, ...all.filter(({ settled }) => !settled)] : all).filter(
       (line) =>
+        (!namespace || line.namespace === namespace) &&
         matches(wanted, line.kind, `${line.namespace ?? ''}/${line.name}`, line.state, line.message ?? ''),
     );
     return [
       title(
         'Workloads',
-        search('Search workloads', open, redraw),
         h(
           'label',
           { class: 'choice' },
@@ -34,12 +38,14 @@ export const workloads = {
           }),
           'Unhealthy only',
         ),
+        namespaceFilter(open, redraw),
+        search('Search workloads', open, redraw),
       ),
       h('p', { class: 'quiet', role: 'status' }, count(found.length, 'workload')),
       table({
         caption: 'Workloads',
         hidden: true,
-        columns: ['Name', 'Kind', ['Ready', 'number'], 'State', ['Reason', 'long'], 'Commit'],
+        columns: ['Name', 'Kind', ['Ready', 'number'], 'State', ['Reason', 'long'], ...USAGE_COLUMNS, 'Commit'],
         empty: onlyTroubles && !wanted ? 'Everything is healthy.' : 'No matching workloads.',
         rows: firstOf(open, worstFirst(found)).map((line) => ({
           key: `${line.kind} ${line.namespace ?? ''}/${line.name}`,
@@ -49,6 +55,7 @@ export const workloads = {
             `${line.ready}/${line.desired}`,
             state(tone(line), line.state),
             line.message ?? '',
+            ...usageCells(usage.get(`${line.kind} ${usageKey(line)}`)),
             line.commit ? commitLink(line.commit, line.source) : '',
           ],
         })),
