@@ -61,7 +61,7 @@ impl Probes {
     /// Counts one probe of a container.
     pub(crate) fn count(&self, container: &str, kind: Kind, outcome: &Outcome) {
         let result = match outcome {
-            Outcome::Success => "successful",
+            Outcome::Success | Outcome::Warning(_) => "successful",
             Outcome::Failure(_) => "failed",
             Outcome::Unknown => "unknown",
         };

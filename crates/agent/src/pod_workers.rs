@@ -418,7 +418,7 @@ fn next_observation(
 fn failure(outcome: Outcome) -> Option<String> {
     match outcome {
         Outcome::Failure(why) => Some(format!("PreStopHook failed: {why}")),
-        Outcome::Success | Outcome::Unknown => None,
+        Outcome::Success | Outcome::Warning(_) | Outcome::Unknown => None,
     }
 }
 
@@ -431,7 +431,7 @@ async fn post_started<E: ContainerEngine>(
     ip: Option<std::net::IpAddr>,
 ) -> Result<Option<String>, Error> {
     match probes::run(runtime.engine(), probes::Purpose::Hook, hook, id, ip, POST_START).await {
-        Outcome::Success | Outcome::Unknown => Ok(None),
+        Outcome::Success | Outcome::Warning(_) | Outcome::Unknown => Ok(None),
         Outcome::Failure(why) => {
             runtime.engine().kill(id).await?;
             Ok(Some(format!("PostStartHook of container {name} failed: {why}")))

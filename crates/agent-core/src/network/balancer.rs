@@ -69,7 +69,11 @@ pub fn health_checks<'a>(
     this: &NodeName,
 ) -> BTreeMap<u16, HealthCheck> {
     let port = |service: &'a Service| {
-        let port = service.spec.as_ref()?.health_check_node_port?;
+        let port = service
+            .spec
+            .as_ref()?
+            .health_check_node_port
+            .filter(|_| !super::rules::has_other_proxy(service))?;
         Some((u16::try_from(port).ok().filter(|port| *port != 0)?, name_of(service)?))
     };
     let ports: Vec<_> = services.into_iter().filter_map(port).collect();

@@ -63,6 +63,10 @@ pub fn admit<'a>(
     node: Option<&Object>,
 ) -> Result<Vec<&'a Pod>, Refusal> {
     let Some(spec) = &pod.spec else { return Ok(vec![]) };
+    if spec.os.as_ref().is_some_and(|os| os.name != "linux") {
+        let message = "Failed to admit pod as the OS field doesn't match node OS".to_owned();
+        return Err(Refusal { reason: "PodOSNotSupported".to_owned(), message });
+    }
     let node = node.and_then(|object| object.view::<Node>().map(|node| (object, node)));
     let leaving = match node.and_then(|(_, node)| Some((node, shortage(spec, others, node)?))) {
         None => vec![],
@@ -321,5 +325,11 @@ mod tests {
         assert_eq!(refusal.reason, "OutOfpods");
         let text = "Node didn't have enough resource: pods, requested: 1, used: 1, capacity: 1";
         assert_eq!(refusal.message, text);
+    }
+
+    #[test]
+    fn pod_for_another_os_is_rejected() {
+        let on = |name| check(json!({"os": {"name": name}}), json!({})).map(|(reason, _)| reason);
+        assert_eq!([on("linux"), on("windows")], [None, Some("PodOSNotSupported".to_owned())]);
     }
 }

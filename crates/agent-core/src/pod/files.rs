@@ -135,7 +135,9 @@ pub fn hosts(
     domain: &str,
 ) -> String {
     let mut text = format!("{MANAGED}\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n");
-    let subdomain = spec.subdomain.as_deref().filter(|s| !s.is_empty());
+    let replaced = spec.hostname_override.as_deref().filter(|name| !name.is_empty());
+    let hostname = replaced.unwrap_or(hostname);
+    let subdomain = spec.subdomain.as_deref().filter(|s| !s.is_empty() && replaced.is_none());
     let whole = subdomain.map(|sub| format!("{hostname}.{sub}.{namespace}.svc.{domain}\t"));
     for ip in ips.iter() {
         let _ = writeln!(text, "{ip}\t{}{hostname}", whole.as_deref().unwrap_or_default());

@@ -95,6 +95,8 @@ pub enum Action {
 pub enum Outcome {
     /// The container responded as expected.
     Success,
+    /// A success that may not be meant as one: a redirect that was not followed.
+    Warning(String),
     /// The reason why the container did not respond as expected.
     Failure(String),
     /// The probe could not run, so it does not count.
@@ -160,7 +162,7 @@ impl ProbeSpec {
     /// Adds one outcome. Below the thresholds, the result does not change.
     pub fn record(&self, state: &State, outcome: &Outcome) -> State {
         let ok = match outcome {
-            Outcome::Success => true,
+            Outcome::Success | Outcome::Warning(_) => true,
             Outcome::Failure(_) => false,
             Outcome::Unknown => return State { busy: false, ..state.clone() },
         };

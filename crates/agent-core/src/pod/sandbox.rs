@@ -245,4 +245,11 @@ mod tests {
         assert_eq!(of(json!({"hostUsers": true})), Users::Host);
         assert_eq!(of(json!({"hostUsers": false})), Users::Own);
     }
+
+    #[test]
+    fn hostname_override_resolves_to_the_pod() {
+        let hosts =
+            sandbox(json!({"hostnameOverride": "a.example", "subdomain": "db"})).hosts.unwrap();
+        assert!(hosts.ends_with("\ta.example\n") && !hosts.contains(".db."), "{hosts}");
+    }
 }

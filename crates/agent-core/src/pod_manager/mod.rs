@@ -558,11 +558,17 @@ impl Pods {
         let Some(probe) = spec.and_then(|s| s.probes.get(&kind)) else { return };
         let state = pod.memory.probes.entry((id.to_owned(), kind)).or_default();
         *state = probe.record(state, outcome);
-        if let Outcome::Failure(why) = outcome {
-            let mut text = format!("{} probe failed: {why}", kind.as_str());
-            text.truncate(text.floor_char_boundary(EVENT_BYTES_MAX));
-            self.record_event(uid, true, "Unhealthy", text, now, out);
-        }
+        let (reason, mut text) = match outcome {
+            Outcome::Failure(why) => {
+                ("Unhealthy", format!("{} probe failed: {why}", kind.as_str()))
+            }
+            Outcome::Warning(why) => {
+                ("ProbeWarning", format!("{} probe warning: {why}", kind.as_str()))
+            }
+            Outcome::Success | Outcome::Unknown => return,
+        };
+        text.truncate(text.floor_char_boundary(EVENT_BYTES_MAX));
+        self.record_event(uid, true, reason, text, now, out);
     }
 }
 

@@ -77,6 +77,13 @@ pub enum Source {
         /// The type that the path must have, or is created with.
         kind: HostKind,
     },
+    /// The directory of a `local` PersistentVolume. Unlike a `hostPath`, it gets the `fsGroup`.
+    Local {
+        /// The absolute path.
+        path: String,
+        /// As for [`Source::SourceDirectory`].
+        keeps_group: bool,
+    },
     /// The files of an image, read-only.
     Image {
         /// The image's reference.
@@ -145,6 +152,8 @@ impl VolumeSpec {
                 sha.update(format!("{server}:{path} {options:?}"));
             }
             Ok(Source::Host { path, kind }) => sha.update(format!("{kind:?} {path}")),
+            // Released agents wrote this hash: running pods keep their volume as it is.
+            Ok(Source::Local { path, .. }) => sha.update(format!("Directory {path}")),
             // A new container gets the image's present files; a running container keeps its files.
             Ok(Source::Image { reference, .. }) => sha.update(format!("image {reference}")),
             Ok(Source::Files(files)) => {
@@ -372,18 +381,19 @@ fn of_claim(claim: &Key, volume: &PersistentVolume, pod: &PodSpec) -> Result<Sou
         let local = spec.local.ok_or("only local volumes can be block devices")?;
         return host_path(&local.path, "BlockDevice");
     }
+    let policy = pod.security_context.as_ref().and_then(|s| s.fs_group_change_policy.as_deref());
+    let keeps_group = policy == Some("OnRootMismatch");
     if let Some(csi) = spec.csi.filter(|csi| csi.driver == LOCAL_DRIVER) {
-        let policy =
-            pod.security_context.as_ref().and_then(|s| s.fs_group_change_policy.as_deref());
         let (namespace, name) = (claim.namespace.to_string(), claim.name.to_string());
         let folder = VolumeDir { namespace, claim: name, id: csi.volume_handle };
-        let (keeps_group, size_bytes) = (policy == Some("OnRootMismatch"), size_bytes(volume));
+        let size_bytes = size_bytes(volume);
         let annotations = volume.metadata.annotations.as_ref();
         let must_exist = annotations.is_some_and(|all| all.contains_key(VOLUME_NODE));
         return Ok(Source::SourceDirectory { folder, keeps_group, size_bytes, must_exist });
     }
     if let Some(local) = spec.local {
-        return host_path(&local.path, "Directory");
+        host_path(&local.path, "Directory")?;
+        return Ok(Source::Local { path: local.path, keeps_group });
     }
     if let Some(host) = spec.host_path {
         return host_path(&host.path, host.type_.as_deref().unwrap_or_default());

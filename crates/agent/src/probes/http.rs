@@ -31,7 +31,10 @@ pub async fn act(
                 let url = http_get::url(*tls, &target(host, ip)?, *port, path)?;
                 http_get::run(purpose, url, headers).await
             };
-            tokio::time::timeout(timeout, get).await
+            match tokio::time::timeout(timeout, get).await {
+                Ok(Ok(Some(warning))) => return Outcome::Warning(warning),
+                other => other.map(|result| result.map(drop)),
+            }
         }
     };
     match result {
@@ -90,7 +93,7 @@ mod tests {
     async fn check(action: Action, timeout_ms: u64) -> Result<(), String> {
         let ip = Some("127.0.0.1".parse().unwrap());
         match act(Purpose::Probe, &action, ip, Duration::from_millis(timeout_ms)).await {
-            Outcome::Success => Ok(()),
+            Outcome::Success | Outcome::Warning(_) => Ok(()),
             Outcome::Failure(why) => Err(why),
             Outcome::Unknown => Err("unknown".to_owned()),
         }
@@ -121,5 +124,17 @@ mod tests {
         assert!(why.starts_with(&format!("dial tcp 127.0.0.1:{port}: ")), "{why}");
         let none = act(Purpose::Probe, &get(port), None, Duration::from_secs(60)).await;
         assert_eq!(none, Outcome::Failure("the pod has no IP address".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn redirect_that_is_not_followed_is_a_warning() {
+        let port = server("HTTP/1.1 302 Found\r\ncontent-length: 5\r\n\r\nlogin").await;
+        let outcome =
+            act(Purpose::Probe, &get(port), Some([127, 0, 0, 1].into()), Duration::from_secs(30))
+                .await;
+        assert_eq!(
+            outcome,
+            Outcome::Warning("Probe terminated redirects, Response body: login".into())
+        );
     }
 }

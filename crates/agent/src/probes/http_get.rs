@@ -35,22 +35,26 @@ pub(super) async fn connect(host: &str, port: u16) -> Result<TcpStream, String> 
 }
 
 /// Requests a URL and follows redirects on its host. A probe needs a status from 200 to 399, which
-/// a redirect to another host has; a hook only needs a response.
+/// a redirect to another host has; a hook only needs a response. Returns a warning, if any.
 pub(super) async fn run(
     purpose: Purpose,
     mut url: Url,
     own: &[(String, String)],
-) -> Result<(), String> {
+) -> Result<Option<String>, String> {
     let mut headers = headers(purpose, own)?;
     for _ in 0..REQUESTS_MAX {
-        let Reply { status, location } = get(&url, headers.clone()).await?;
+        let Reply { status, location, body } = get(&url, headers.clone()).await?;
         let location = location.filter(|_| REDIRECTS.contains(&status));
         let next = location.as_ref().map(|location| url.join(location)).transpose();
         let next = next
             .map_err(|e| format!("Get {:?}: failed to parse Location header: {e}", url.as_str()))?;
         let Some(next) = next.filter(|next| next.host() == url.host()) else {
             return match (purpose, status) {
-                (Purpose::Hook, _) | (_, 200..400) => Ok(()),
+                (Purpose::Hook, _) | (_, 200..300) => Ok(None),
+                (_, 300..400) => Ok(Some(format!(
+                    "Probe terminated redirects, Response body: {}",
+                    String::from_utf8_lossy(&body)
+                ))),
                 _ => Err(format!("HTTP probe failed with statuscode: {status}")),
             };
         };
@@ -94,6 +98,8 @@ fn headers(purpose: Purpose, own: &[(String, String)]) -> Result<HeaderMap, Stri
 struct Reply {
     status: u16,
     location: Option<String>,
+    /// Empty if it is too long.
+    body: Bytes,
 }
 
 async fn get(url: &Url, mut headers: HeaderMap) -> Result<Reply, String> {
@@ -132,14 +138,14 @@ where
     let exchange = async {
         let (head, body) =
             sender.send_request(request).await.map_err(|e| e.to_string())?.into_parts();
-        if let Err(error) = Limited::new(body, RESPONSE_BYTES_MAX).collect().await
-            && !error.is::<LengthLimitError>()
-        {
-            return Err(error.to_string());
-        }
+        let body = match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
+            Ok(body) => body.to_bytes(),
+            Err(error) if error.is::<LengthLimitError>() => Bytes::new(),
+            Err(error) => return Err(error.to_string()),
+        };
         let location = head.headers.get(LOCATION).filter(|location| !location.is_empty());
         let location = location.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        Ok(Reply { status: head.status.as_u16(), location })
+        Ok(Reply { status: head.status.as_u16(), location, body })
     };
     // The connection must be polled for the exchange to make progress; the exchange notices the end
     // or failure of the connection by itself.

@@ -150,6 +150,15 @@ impl Disk {
         let dir = pod.join("volumes").join(component(&volume.name)?);
         match source {
             Source::Host { path, kind } => host(Path::new(path), *kind),
+            Source::Local { path, keeps_group } => {
+                host(Path::new(path), HostKind::Directory)?;
+                let Some(group) = volume.group.filter(|_| !volume.read_only) else { return Ok(()) };
+                // As in the kubelet, a file system that cannot change owners is still mounted.
+                if let Err(error) = give_to_group(&fs::canonicalize(path)?, group, *keeps_group) {
+                    tracing::warn!(event = "fsGroup not set", path, %error, "cannot apply fsGroup");
+                }
+                Ok(())
+            }
             // The engine mounts images and NFS directories itself.
             Source::Image { .. } | Source::Nfs { .. } => Ok(()),
             Source::SourceDirectory { folder, keeps_group, size_bytes, must_exist } => {
@@ -161,7 +170,7 @@ impl Disk {
                 if *memory {
                     mount_memory(&dir, *size_max)?;
                 }
-                owned_directory(&dir, 0o777, volume.group)
+                owned_directory(&dir, if *memory { 0o1777 } else { 0o777 }, volume.group)
             }
             Source::Files(files) => {
                 owned_directory(&dir, 0o755, volume.group)?;
@@ -205,7 +214,7 @@ impl Disk {
             Ok(pod.join("volumes").join(component(&mount.volume)?))
         };
         Ok(match &volume.source {
-            Ok(Source::Host { path, .. }) => PathBuf::from(path),
+            Ok(Source::Host { path, .. } | Source::Local { path, .. }) => PathBuf::from(path),
             Ok(Source::SourceDirectory { folder, .. }) => self.claims.mountable(folder)?,
             Ok(source) => below(self.base(source))?,
             Err(_) => {
@@ -708,5 +717,34 @@ mod tests {
         host(&dir.path().join("f"), HostKind::FileOrCreate).unwrap();
         host(&dir.path().join("f"), HostKind::File).unwrap();
         host(Path::new("/dev/null"), HostKind::CharDevice).unwrap();
+    }
+
+    #[test]
+    fn fs_group_applies_to_local_and_memory_volumes_but_not_to_host_paths() {
+        with_own_mounts(|| {
+            let (dir, disk) = disk();
+            let (data, link) = (dir.path().join("data"), dir.path().join("link"));
+            fs::create_dir_all(data.join("db")).and_then(|()| symlink(&data, &link)).unwrap();
+            let group_after = |source: Source, read_only| {
+                let volume = VolumeSpec {
+                    read_only,
+                    name: "v".into(),
+                    ..volume(source.clone(), Some(1234))
+                };
+                disk.write_one("uid", &volume, &source).unwrap();
+                fs::metadata(data.join("db")).unwrap().gid()
+            };
+            let path = link.display().to_string();
+            let local = Source::Local { path: path.clone(), keeps_group: false };
+            assert_eq!(group_after(Source::Host { path, kind: HostKind::Directory }, false), 0);
+            assert_eq!(group_after(local.clone(), true), 0);
+            assert_eq!(group_after(local, false), 1234);
+            group_after(Source::Empty { memory: true, size_max: Some(4096) }, false);
+            assert_eq!(
+                fs::metadata(disk.memory.join("pods/uid/volumes/v")).unwrap().mode() & 0o7777,
+                0o3777
+            );
+            disk.remove_all().unwrap();
+        });
     }
 }

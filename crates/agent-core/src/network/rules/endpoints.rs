@@ -140,7 +140,14 @@ pub(crate) fn by_service<'a>(
     let mut all = ByService::new();
     for slice in slices {
         let is_of_family = slice.address_type == facts.family().as_str();
-        let Some(service) = service_of(slice).filter(|_| is_of_family) else { continue };
+        let is_headless = slice
+            .metadata
+            .labels
+            .as_ref()
+            .is_some_and(|labels| labels.contains_key("service.kubernetes.io/headless"));
+        let Some(service) = service_of(slice).filter(|_| is_of_family && !is_headless) else {
+            continue;
+        };
         let (ports, split) = (all.entry(service).or_default(), Split::of(slice));
         for port in slice.ports.iter().flatten() {
             let Some(number) = port.port.and_then(|p| u16::try_from(p).ok()) else { continue };

@@ -64,6 +64,7 @@ mod stale;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::service::has_other_proxy;
 pub use endpoints::zone;
 pub use facts::{Facts, ProxyMode};
 pub use family::Family;

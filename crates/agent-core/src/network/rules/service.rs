@@ -119,6 +119,15 @@ pub(crate) fn cluster_ips<A: Address>(spec: &ServiceSpec) -> Vec<A> {
     all.filter_map(|ip| ip.parse().ok()).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
+/// Whether a Service is left to another proxy.
+pub(crate) fn has_other_proxy(service: &Service) -> bool {
+    service
+        .metadata
+        .labels
+        .as_ref()
+        .is_some_and(|labels| labels.contains_key("service.kubernetes.io/service-proxy-name"))
+}
+
 /// The ports of a Service for callers of one family; none when the Service takes no such traffic.
 pub(super) fn ports<'a>(
     service: &'a Service,
@@ -128,7 +137,10 @@ pub(super) fn ports<'a>(
     let (Some(spec), Some(name)) = (&service.spec, &service.metadata.name) else { return vec![] };
     let mut cluster_ips = cluster_ips::<IpAddr>(spec);
     cluster_ips.retain(|ip| Family::of(*ip) == family);
-    if cluster_ips.is_empty() || spec.type_.as_deref() == Some("ExternalName") {
+    if cluster_ips.is_empty()
+        || has_other_proxy(service)
+        || spec.type_.as_deref() == Some("ExternalName")
+    {
         return vec![];
     }
     let namespace = service.metadata.namespace.as_deref().unwrap_or_default();

@@ -528,3 +528,15 @@ proptest::proptest! {
         proptest::prop_assert_eq!(table(&odd), table(&plain));
     }
 }
+
+#[test]
+fn labels_switch_proxying_off() {
+    let rules =
+        |services: &[Service], slices: &[EndpointSlice]| build(&facts(), services, slices).rules;
+    let (mut service, mut slices) = (web(), [slice("web", "http", 8080, &["10.244.1.5@n1"])]);
+    let label = |name| [(format!("service.kubernetes.io/{name}"), String::new())];
+    service.metadata.labels = Some(label("service-proxy-name").into());
+    assert_eq!(rules(&[service], &slices), rules(&[], &[]));
+    slices[0].metadata.labels.as_mut().unwrap().extend(label("headless"));
+    assert_eq!(rules(&[web()], &slices), rules(&[web()], &[]));
+}
