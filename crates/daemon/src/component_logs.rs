@@ -13,7 +13,7 @@ use axum::{
     body::{Body, Bytes},
     extract::{Path, Query},
     http::{StatusCode, Uri},
-    response::{IntoResponse, Response},
+    response::{Html, IntoResponse, Response},
     routing::get,
 };
 use controllers::cluster::mirror_pod::LOGS_PATH;
@@ -36,8 +36,8 @@ const MODULES: [(&str, &str); 11] = [
     ("agent::network::dns", "coredns"),
     ("agent::network", "kube-proxy"),
     ("ingress", "kube-proxy"),
-    // Kubernetes has no pod for the agent's other work.
-    ("agent", ""),
+    // Kubernetes has no pod for the agent's other work; it is served only below `/logs/`.
+    ("agent", "kubelet"),
     ("apiserver", "kube-apiserver"),
     ("server::http::listen", "kube-apiserver"),
     ("server::membership::join", "kube-apiserver"),
@@ -111,9 +111,7 @@ impl<'a> MakeWriter<'a> for ByPart {
 
 impl Write for PartWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if !self.0.is_empty() {
-            LINES.push(self.0, host::now(), line);
-        }
+        LINES.push(self.0, host::now(), line);
         Ok(line.len())
     }
 
@@ -146,8 +144,28 @@ struct LogQuery {
 /// Serves the logs of this process's components.
 pub fn router() -> Router {
     let path = format!("{LOGS_PATH}{{part}}");
-    Router::new()
-        .route(&path, get(|Path(part): Path<String>, uri: Uri| async move { log(&part, &uri) }))
+    let lines = get(|Path(part): Path<String>, uri: Uri| async move { log(&part, &uri) });
+    Router::new().route(&path, lines).route("/logs/", get(index)).route("/logs/{name}", get(file))
+}
+
+/// `/logs/` lists the components. The kubelet lists `/var/log` here, which would expose the host's
+/// logs to every scraper with `get nodes/proxy`.
+async fn index() -> Html<String> {
+    let parts = LINES.by_part.lock().unwrap_or_else(PoisonError::into_inner);
+    let links = String::from_iter(
+        parts.keys().map(|part| format!("<a href=\"{part}.log\">{part}.log</a>\n")),
+    );
+    Html(format!("<pre>\n{links}</pre>\n"))
+}
+
+async fn file(Path(name): Path<String>, uri: Uri) -> Response {
+    match MODULES.iter().find(|(_, part)| name.strip_suffix(".log") == Some(part)) {
+        Some((_, part)) => {
+            ([("content-type", "text/plain; charset=utf-8")], log(part, &uri)).into_response()
+        }
+        None => (StatusCode::NOT_FOUND, "log not found; /logs/ lists the logs of this node")
+            .into_response(),
+    }
 }
 
 /// The response with a component's log.
@@ -274,5 +292,14 @@ mod tests {
         let mut stream = answer.into_body().into_data_stream();
         let next = futures_util::StreamExt::next(&mut stream).await.unwrap().unwrap();
         assert_eq!(next, "after\n");
+    }
+
+    #[tokio::test]
+    async fn node_logs_are_those_of_the_components() {
+        LINES.push("kubelet", Timestamp(0), b"started\n");
+        assert!(index().await.0.contains(">kubelet.log<"));
+        for (name, code) in [("kubelet.log", 200), ("auth.log", 404)] {
+            assert_eq!(file(Path(name.to_owned()), Uri::default()).await.status(), code);
+        }
     }
 }

@@ -21,6 +21,7 @@ mod flowcontrol;
 mod mainstay_io;
 mod meta;
 pub mod networking;
+pub mod node_lease;
 mod policy;
 mod rbac;
 mod registry;

@@ -42,7 +42,7 @@ pub(crate) fn pages(facts: &MachineFacts) -> Router {
         .route("/usage", get(move || async move { Json(usage.measure().await) }))
         .route(
             "/stats/summary",
-            get(move || async move { Json(summary(&node, &rates.measure().await, &[])) }),
+            get(move || async move { Json(summary(&node, Counts::now(), &rates.measure().await, &[])) }),
         )
         .merge(apiserver::metrics_page("/metrics", apiserver::encode, kubelet))
         .merge(apiserver::metrics_page("/metrics/cadvisor", apiserver::encode_only, cadvisor))

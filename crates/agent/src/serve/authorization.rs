@@ -149,7 +149,8 @@ fn part(path: &str) -> &'static str {
         Some("metrics") => "metrics",
         Some("stats") => "stats",
         Some("healthz") => "healthz",
-        Some("pods") => "pods",
+        Some("pods" | "runningpods") => "pods",
+        Some("logs") => "log",
         _ => "proxy",
     }
 }

@@ -40,7 +40,11 @@ use super::{
     pod_workers::PodsHandle,
     runtime::engine::{ContainerEngine, LogOptions},
     serve::authorization::{Readers, is_server, readers_only},
-    stats::{rates::Rates, summary, usage::Vitals},
+    stats::{
+        rates::{Counts, Rates},
+        summary,
+        usage::Vitals,
+    },
 };
 
 /// Time that a peer may take for its handshake.
@@ -120,7 +124,9 @@ pub(super) fn router<E: ContainerEngine>(
     let figures = Router::new()
         .route("/stats/summary", get(summary))
         .with_state((vitals.clone(), rates.clone()))
-        .route("/pods", get(described::<E>))
+        .route("/pods", get(|pods| described::<E>(pods, |_| true)))
+        .route("/runningpods", get(|pods| described::<E>(pods, is_running)))
+        .route("/runningpods/", get(|pods| described::<E>(pods, is_running)))
         .with_state(pods.clone())
         .route("/healthz", get(|| async { "ok" }))
         .merge(pages)
@@ -166,18 +172,32 @@ async fn traffic(State(vitals): State<Vitals>) -> Json<Vec<IngressTraffic>> {
 async fn summary(State((vitals, rates)): State<(Vitals, Rates)>) -> Json<Value> {
     let rates = rates.measure().await;
     let counts = vitals.look().await.usage;
-    Json(summary::summary(&vitals.machine().node, &rates, &counts))
+    Json(summary::summary(&vitals.machine().node, Counts::now(), &rates, &counts))
 }
 
 /// `/pods`: the node's pods with their newest known state.
-async fn described<E: ContainerEngine>(State(pods): State<PodsHandle<E>>) -> Response {
-    match pods.described().await {
+async fn described<E: ContainerEngine>(
+    State(pods): State<PodsHandle<E>>,
+    filter: fn(&Value) -> bool,
+) -> Response {
+    match pods
+        .described()
+        .await
+        .map(|all| Vec::from_iter(all.iter().map(|pod| json!(pod)).filter(filter)))
+    {
         Ok(items) => Json(json!({
             "kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items,
         }))
         .into_response(),
         Err(ended) => (StatusCode::SERVICE_UNAVAILABLE, ended.to_string()).into_response(),
     }
+}
+
+/// Whether a pod has a running container.
+fn is_running(pod: &Value) -> bool {
+    let lists =
+        ["containerStatuses", "initContainerStatuses"].map(|list| pod["status"][list].as_array());
+    lists.into_iter().flatten().flatten().any(|container| container["state"]["running"].is_object())
 }
 
 async fn servers_only(

@@ -53,6 +53,10 @@ pub struct Counts {
     pub cpu_seconds: f64,
     /// Memory in use.
     pub memory_bytes: u64,
+    /// Memory that is not free, including caches.
+    pub usage_bytes: u64,
+    /// Anonymous memory.
+    pub rss_bytes: u64,
 }
 
 impl Counts {
@@ -139,7 +143,12 @@ fn counts(stat: &str, meminfo: &str) -> Counts {
         line.and_then(|l| l.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or_default()
     };
     let used = kib("MemTotal:").saturating_sub(kib("MemAvailable:"));
-    Counts { cpu_seconds: ticks as f64 / TICKS_PER_SECOND, memory_bytes: used * 1024 }
+    Counts {
+        cpu_seconds: ticks as f64 / TICKS_PER_SECOND,
+        memory_bytes: used * 1024,
+        usage_bytes: kib("MemTotal:").saturating_sub(kib("MemFree:")) * 1024,
+        rss_bytes: kib("AnonPages:") * 1024,
+    }
 }
 
 #[cfg(test)]
@@ -166,7 +175,7 @@ mod tests {
         let at = Instant::now();
         let sample = |seconds: u64, cpu_seconds, containers| Sample {
             at: at + Duration::from_secs(seconds),
-            node: Counts { cpu_seconds, memory_bytes: 4096 },
+            node: Counts { cpu_seconds, memory_bytes: 4096, ..Counts::default() },
             containers,
         };
         let before = sample(0, 10.0, vec![usage("a", 1.0), usage("gone", 1.0)]);
@@ -186,7 +195,7 @@ mod tests {
         let stat = "cpu  100 20 30 4000 500 6 7 8 90 10\ncpu0 1 2 3\n";
         let meminfo = "MemTotal:  2048 kB\nMemFree: 10 kB\nMemAvailable:   1024 kB\n";
         let counts = counts(stat, meminfo);
-        assert_eq!(counts, Counts { cpu_seconds: 1.71, memory_bytes: 1 << 20 });
+        assert_eq!((counts.cpu_seconds, counts.memory_bytes), (1.71, 1 << 20));
         assert_eq!(super::counts("", ""), Counts::default());
     }
 }

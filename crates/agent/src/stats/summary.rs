@@ -9,10 +9,10 @@ use model::{
 };
 use serde_json::{Value, json};
 
-use super::usage::Usage;
+use super::{rates::Counts, usage::Usage};
 
 /// The page for the rates of one window and the counts of the containers.
-pub fn summary(node: &NodeFacts, rates: &NodeUsage, counts: &[Usage]) -> Value {
+pub fn summary(node: &NodeFacts, host: Counts, rates: &NodeUsage, counts: &[Usage]) -> Value {
     let at = rates.at;
     let mut pods: BTreeMap<(&str, &str), Vec<(&Usage, Use)>> = BTreeMap::new();
     for one in &rates.containers {
@@ -25,7 +25,9 @@ pub fn summary(node: &NodeFacts, rates: &NodeUsage, counts: &[Usage]) -> Value {
         }
     }
     let memory_bytes = u64::try_from(node.memory_bytes).unwrap_or_default();
-    let mut of_node = cpu_and_memory(at, rates.node, None);
+    let mut of_node = cpu_and_memory(at, rates.node, host.cpu_seconds);
+    of_node["memory"]["usageBytes"] = host.usage_bytes.into();
+    of_node["memory"]["rssBytes"] = host.rss_bytes.into();
     of_node["nodeName"] = node.name.as_str().into();
     of_node["memory"]["availableBytes"] =
         memory_bytes.saturating_sub(rates.node.memory_bytes).into();
@@ -38,7 +40,7 @@ pub fn summary(node: &NodeFacts, rates: &NodeUsage, counts: &[Usage]) -> Value {
 
 fn pod(at: Timestamp, namespace: &str, name: &str, parts: &[(&Usage, Use)]) -> Value {
     let containers = parts.iter().map(|(usage, rate)| {
-        let mut value = cpu_and_memory(at, *rate, Some(usage.cpu_seconds));
+        let mut value = cpu_and_memory(at, *rate, usage.cpu_seconds);
         value["name"] = usage.of.container.as_str().into();
         value["startTime"] = json!(usage.of.started.to_time());
         value["memory"]["usageBytes"] = usage.detail.memory_bytes.into();
@@ -51,22 +53,20 @@ fn pod(at: Timestamp, namespace: &str, name: &str, parts: &[(&Usage, Use)]) -> V
         memory_bytes: parts.iter().map(|(_, rate)| rate.memory_bytes).sum(),
     };
     let seconds = parts.iter().map(|(usage, _)| usage.cpu_seconds).sum();
-    let mut value = cpu_and_memory(at, together, Some(seconds));
+    let mut value = cpu_and_memory(at, together, seconds);
     let uid = parts.first().map(|(usage, _)| usage.of.uid.as_str()).unwrap_or_default();
     value["podRef"] = json!({ "name": name, "namespace": namespace, "uid": uid });
     value["containers"] = containers.into();
     value
 }
 
-fn cpu_and_memory(at: Timestamp, rate: Use, cpu_seconds: Option<f64>) -> Value {
+fn cpu_and_memory(at: Timestamp, rate: Use, seconds: f64) -> Value {
     let time = at.to_time();
     let mut value = json!({
         "cpu": { "time": time, "usageNanoCores": rate.cpu_nano },
         "memory": { "time": time, "workingSetBytes": rate.memory_bytes },
     });
-    if let Some(seconds) = cpu_seconds {
-        value["cpu"]["usageCoreNanoSeconds"] = ((seconds * 1e9).round() as u64).into();
-    }
+    value["cpu"]["usageCoreNanoSeconds"] = ((seconds * 1e9).round() as u64).into();
     value
 }
 
@@ -114,7 +114,12 @@ mod tests {
             cpu_milli: 1000,
             memory_bytes: 1000,
         };
-        let text = summary(&node, &rates, &[usage("a", 1.5), usage("b", 0.5)]);
+        let text = summary(
+            &node,
+            Counts { cpu_seconds: 9.0, memory_bytes: 1, usage_bytes: 700, rss_bytes: 200 },
+            &rates,
+            &[usage("a", 1.5), usage("b", 0.5)],
+        );
         expect![[r#"
             {
               "node": {

@@ -93,6 +93,9 @@ impl Shape {
             let shown = self.info.served_at(&self.api_version, opened);
             return Cow::Owned(shown.to_string().into_bytes());
         }
+        if let Some(lease) = kinds::node_lease::renewed(object, || self.opener.0.now()) {
+            return Cow::Owned(lease.to_string().into_bytes());
+        }
         if self.is_stored() {
             return Cow::Borrowed(object.bytes());
         }

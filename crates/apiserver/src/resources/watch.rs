@@ -13,6 +13,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::stream;
+use k8s_openapi::api::coordination::v1::Lease;
+use kinds::node_lease;
 use model::{GroupKind, Key, Object, Revision};
 use serde_json::{Value, json};
 use state::{Change, View};
@@ -36,6 +38,8 @@ const BOOKMARK_SECONDS: u64 = 60;
 /// Seconds after which the server ends a watch without a timeout of its own. Kubernetes ends such
 /// watches after half an hour to an hour, so that the load spreads over the servers again.
 const WATCH_SECONDS_MAX: u64 = 3600;
+
+const RENEWAL_PERIOD: Duration = Duration::from_secs(node_lease::RENEW_SECONDS.unsigned_abs());
 
 /// Bytes of lines that are sent together when many lines wait.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -74,6 +78,8 @@ struct Watcher {
     tell_initial_end: bool,
     bookmarks: bool,
     next_bookmark: Instant,
+    /// For a watch that covers the Leases of nodes.
+    next_renewal: Option<Instant>,
     until: Instant,
     /// Whether a table has been sent, so that later tables need no columns.
     columns_sent: bool,
@@ -116,7 +122,10 @@ pub(super) async fn watch(api: &Api, ask: &ParsedRequest) -> Result<Response, Fa
         _ => view.revision(),
     };
     let now = Instant::now();
+    let has_node_leases = kind == GroupKind::of::<Lease>()
+        && ask.namespace().is_none_or(|name| name == node_lease::NAMESPACE);
     let watcher = Watcher {
+        next_renewal: has_node_leases.then_some(now + RENEWAL_PERIOD),
         api: api.clone(),
         shape,
         kind,
@@ -163,12 +172,17 @@ impl Watcher {
             if !lines.is_empty() {
                 return Some(lines);
             }
-            let wake = self.until.min(self.next_bookmark);
+            if let Some(lines) = self.renewals(&view).await {
+                return Some(lines);
+            }
+            let wake =
+                self.until.min(self.next_bookmark).min(self.next_renewal.unwrap_or(self.until));
             match tokio::time::timeout_at(wake, self.views.changed()).await {
                 Ok(Ok(())) => {}
                 // The server is stopping.
                 Ok(Err(_)) => return None,
                 Err(_) if Instant::now() >= self.until => return None,
+                Err(_) if Instant::now() < self.next_bookmark => {}
                 Err(_) => {
                     self.next_bookmark += Duration::from_secs(BOOKMARK_SECONDS);
                     if self.bookmarks {
@@ -202,6 +216,25 @@ impl Watcher {
             self.converted.insert(*revision, change);
         }
         Ok(())
+    }
+
+    /// The renewals of node Leases, if they are due. They carry the cursor as their version, since
+    /// the client resumes from it.
+    async fn renewals(&mut self, view: &View) -> Option<Bytes> {
+        self.next_renewal.filter(|at| *at <= Instant::now())?;
+        self.next_renewal = Some(Instant::now() + RENEWAL_PERIOD);
+        // Without a leader, nobody would notice that a node has failed.
+        self.api.backend.barrier().await.ok()?;
+        let mut out = Vec::new();
+        for lease in view.of_kind(&self.kind.clone(), Some(node_lease::NAMESPACE)) {
+            if self.filter.matches(lease)
+                && let Some(mut value) = node_lease::renewed(lease, || self.api.backend.now())
+            {
+                value["metadata"]["resourceVersion"] = self.cursor.to_string().into();
+                self.line(Event::Modified, &Object::from_value(&value).ok()?, &mut out);
+            }
+        }
+        (!out.is_empty()).then(|| out.into())
     }
 
     fn initial_lines(&mut self) -> Bytes {

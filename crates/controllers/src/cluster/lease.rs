@@ -1,9 +1,8 @@
 //! The Lease of each node, which Kubernetes clients expect.
 //!
 //! Heartbeats are not written to the Raft log (docs/adr/0011-leases-out-of-the-log.md), so a Lease
-//! is not renewed on each heartbeat. It is written when its content changes, and periodically while
-//! its node is alive, so that `renewTime` plus `leaseDurationSeconds` is always in the future for
-//! such a node.
+//! is not renewed on each heartbeat. It is written when its content changes; the API renews it
+//! in between ([`kinds::node_lease`]).
 
 use std::collections::BTreeSet;
 
@@ -15,18 +14,11 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
 };
+use kinds::node_lease::{NAMESPACE, REACHABLE_SECONDS};
 use model::{GroupKind, Key, NodeName, Object, Timestamp};
 use state::{Change, View};
 
 use super::node;
-
-/// The namespace of the nodes' Leases.
-const NAMESPACE: &str = "kube-node-lease";
-
-/// Seconds for which a renewed Lease is valid. It is renewed after half of this time, so that a
-/// node needs two small log entries an hour; when a node becomes unreachable, its Lease expires
-/// immediately.
-const LEASE_SECONDS: i64 = 3600;
 
 /// Maintains the Lease of every node.
 pub(crate) const CONTROLLER: Controller =
@@ -57,37 +49,26 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     }
     let last_contacts =
         inputs.last_contacts.get(&NodeName::new(&key.name)).copied().unwrap_or(inputs.now);
-    let silence = node::is_unknown(node).then_some(inputs.timing.node_silence_seconds);
-    let live = view.object(&Key::of::<Lease>(NAMESPACE, &key.name));
-    let live = live.and_then(|o| Some((o, o.view::<Lease>()?)));
-    let kept = live.and_then(|(_, lease)| valid_renew_time(lease, &key.name, silence, inputs.now));
+    let seconds = match node::is_unknown(node) {
+        true => inputs.timing.node_silence_seconds.min(REACHABLE_SECONDS - 1),
+        false => REACHABLE_SECONDS,
+    };
     let mut batch = Batch::default();
-    let renewed = kept.unwrap_or_else(|| {
-        let lease = lease(object, last_contacts, silence.unwrap_or(LEASE_SECONDS));
-        match live {
-            Some((stored, _)) => batch.update(stored, &lease),
-            None => batch.create(&lease),
-        }
-        last_contacts
-    });
-    let next = renewed.plus_seconds(LEASE_SECONDS / 2).max(inputs.now.plus_seconds(1));
-    batch.into_result(silence.is_none().then_some(next))
+    match view.object(&Key::of::<Lease>(NAMESPACE, &key.name)) {
+        Some(stored) if is_current(stored, seconds) => {}
+        Some(stored) => batch.update(stored, &lease(object, last_contacts, seconds)),
+        None => batch.create(&lease(object, last_contacts, seconds)),
+    }
+    batch.into_result(None)
 }
 
-/// The time of a Lease's last renewal, if its content is still correct.
-fn valid_renew_time(
-    lease: &Lease,
-    node: &str,
-    silence: Option<i64>,
-    now: Timestamp,
-) -> Option<Timestamp> {
-    let spec = lease.spec.as_ref()?;
-    let renewed = Timestamp::from(spec.renew_time.as_ref()?);
-    let fresh = silence.is_some() || now < renewed.plus_seconds(LEASE_SECONDS / 2);
-    let lasts = spec.lease_duration_seconds.map(i64::from);
-    let ours = spec.holder_identity.as_deref() == Some(node)
-        && lasts == Some(silence.unwrap_or(LEASE_SECONDS));
-    (ours && fresh).then_some(renewed)
+fn is_current(lease: &Object, seconds: i64) -> bool {
+    lease.view::<Lease>().and_then(|lease| lease.spec.as_ref()).is_some_and(|spec| {
+        spec.holder_identity.as_deref() == Some(&lease.key().name)
+            && spec.lease_duration_seconds.map(i64::from) == Some(seconds)
+            && spec.renew_time.is_some()
+            && !lease.owners().is_empty()
+    })
 }
 
 fn lease(node: &Object, renewed: Timestamp, seconds: i64) -> Lease {

@@ -18,7 +18,9 @@ use super::world::World;
 /// The time at which a node's Lease was renewed, its duration in seconds, and whether it is valid
 /// now.
 fn lease(world: &World, node: &str) -> Option<(Timestamp, i32, bool)> {
-    let lease: &Lease = world.view().get("kube-node-lease", node)?;
+    let stored = world.view().object(&Key::of::<Lease>("kube-node-lease", node))?;
+    let served = kinds::node_lease::renewed(stored, || world.now).unwrap_or(stored.value());
+    let lease: Lease = serde_json::from_value(served).unwrap();
     let spec = lease.spec.as_ref()?;
     assert_eq!(spec.holder_identity.as_deref(), Some(node));
     let renewed = Timestamp::from(spec.renew_time.as_ref()?);
@@ -26,20 +28,18 @@ fn lease(world: &World, node: &str) -> Option<(Timestamp, i32, bool)> {
     Some((renewed, seconds, renewed.plus_seconds(seconds.into()) > world.now))
 }
 
-/// A Lease is valid exactly while its node is reachable, with very few Raft log entries.
+/// A Lease is valid exactly while its node is reachable, without Raft log entries.
 #[test]
 fn node_lease_is_renewed_while_the_node_is_reachable_and_then_expires() {
     let mut world = World::new();
     world.node("n1", "1", "1Gi");
     world.settle();
     let first = lease(&world, "n1").unwrap();
-    assert_eq!((first.1, first.2), (3600, true));
+    assert_eq!((first.1, first.2), (40, true));
     let revision = world.view().revision();
-    world.live(600);
+    world.live(7200);
     world.settle();
-    assert_eq!(world.view().revision(), revision, "ten minutes cost nothing");
-    world.live(1201);
-    world.settle();
+    assert_eq!(world.view().revision(), revision, "two hours cost nothing");
     let renewed = lease(&world, "n1").unwrap();
     assert_eq!((renewed.0, renewed.2), (world.now, true));
     world.wait(60);

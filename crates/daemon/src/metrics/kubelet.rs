@@ -288,7 +288,7 @@ mod tests {
             ..Traffic::default()
         };
         let disk = RootDisk { device: "/dev/sda1".into(), size_bytes: 9, used_bytes: 4 };
-        let counts = Counts { cpu_seconds: 12.5, memory_bytes: 1 };
+        let counts = Counts { cpu_seconds: 12.5, memory_bytes: 1, ..Counts::default() };
         let whole = Whole { counts, disk: Some(disk) };
         let samples = cadvisor(&machine, &whole, &[usage("web")], &[traffic]);
         complete(&samples, CADVISOR);
