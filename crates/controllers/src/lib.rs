@@ -41,6 +41,7 @@ pub const CONTROLLERS: &[Controller] = &[
     network::api_service::CONTROLLER,
     network::dns_service::CONTROLLER,
     network::service_range::CONTROLLER,
+    network::service_cidr::CONTROLLER,
     cluster::definition::CONTROLLER,
     cluster::rbac::CONTROLLER,
     cluster::aggregation::CONTROLLER,

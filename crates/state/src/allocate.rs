@@ -15,21 +15,35 @@ use serde_json::{Value, json};
 
 use super::{
     cluster_ip,
-    command::Refusal,
+    command::{Refusal, SERVICE_CIDRS_SINCE},
     view::{ClusterConfig, View},
 };
 
 /// Gives a Service its missing ClusterIP and node ports, and rejects those that another Service
 /// has.
-pub(super) fn service(view: &View, key: &Key, value: &mut Value) -> Result<(), Refusal> {
+pub(super) fn service(
+    view: &View,
+    key: &Key,
+    value: &mut Value,
+    version: u16,
+) -> Result<(), Refusal> {
     let Some(config) = view.config() else { return Ok(()) };
     let kind = value["spec"]["type"].as_str().unwrap_or("ClusterIP").to_owned();
     if kind == "ExternalName" {
         return Ok(());
     }
-    cluster_ip::put(view, config, key, value)?;
+    cluster_ip::put(view, config, key, value, version)?;
     if matches!(kind.as_str(), "NodePort" | "LoadBalancer") {
-        node_ports_of(view, config, key, value)?;
+        node_ports_of(view, config, key, value, version)?;
+    }
+    let spec = &mut value["spec"];
+    let needs_port = kind == "LoadBalancer" && spec["externalTrafficPolicy"] == "Local";
+    if version >= SERVICE_CIDRS_SINCE && needs_port && spec["healthCheckNodePort"].is_null() {
+        let own =
+            Vec::from_iter(spec["ports"].as_array().into_iter().flatten().filter_map(port_number));
+        if let Some(port) = view.free_health_port(key, &own) {
+            spec["healthCheckNodePort"] = port.into();
+        }
     }
     Ok(())
 }
@@ -39,6 +53,7 @@ fn node_ports_of(
     config: &ClusterConfig,
     key: &Key,
     value: &mut Value,
+    version: u16,
 ) -> Result<(), Refusal> {
     // A LoadBalancer Service needs no node ports: clients can also use its own addresses.
     let is_given = value["spec"]["type"] != "LoadBalancer"
@@ -71,6 +86,7 @@ fn node_ports_of(
         let start = fnv1a(name.as_bytes()) % count;
         let free = (0..count)
             .map(|n| config.node_port_min + ((start + n) % count) as u16)
+            .filter(|p| version < SERVICE_CIDRS_SINCE || !view.is_health_port(*p))
             .find(|p| view.holder_of_port(*p).is_none() && !taken.contains(p))
             .ok_or_else(|| {
                 Refusal::Exhausted(format!("{key}: no free node ports are available"))
@@ -104,7 +120,29 @@ pub(super) fn node(view: &View, value: &mut Value) -> Result<(), Refusal> {
     Ok(())
 }
 
+/// The `healthCheckNodePort` of an object.
+pub(super) fn health_port(object: &Object) -> Option<u16> {
+    object.view::<Service>()?.spec.as_ref()?.health_check_node_port?.try_into().ok()
+}
+
 impl View {
+    /// A `healthCheckNodePort` for a Service, other than the ports in `taken`.
+    pub fn free_health_port(&self, key: &Key, taken: &[u16]) -> Option<u16> {
+        let config = self.config()?;
+        let count = u64::from(config.node_port_max.saturating_sub(config.node_port_min)) + 1;
+        let start = fnv1a(format!("{}#health", key.to_path()).as_bytes()) % count;
+        let mut ports = (0..count).map(|n| config.node_port_min + ((start + n) % count) as u16);
+        ports.find(|port| {
+            self.holder_of_port(*port).is_none()
+                && !self.is_health_port(*port)
+                && !taken.contains(port)
+        })
+    }
+
+    fn is_health_port(&self, port: u16) -> bool {
+        self.health_ports.values().any(|used| *used == port)
+    }
+
     /// Whether a text is a pod range of the cluster that no node has.
     pub fn is_free_pod_range(&self, range: &str) -> bool {
         let config = self.config().filter(|_| !range.is_empty());

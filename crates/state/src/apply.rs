@@ -18,7 +18,7 @@ use super::{
     allocate,
     command::{
         Adopt, Command, Entry, Expect, FINAL_SINCE, LOG_VERSION, NewEvent, Op, OutboxItem, Outcome,
-        Part, PodReport, Refusal,
+        Part, PodReport, Refusal, SCHEDULED_GENERATION_SINCE,
     },
     event,
     index::{COOL_TOGETHER, WARM_CHANGES},
@@ -71,6 +71,8 @@ pub(super) struct Context {
     uids: u64,
     /// Whether the objects of built-in kinds are stored as the proposer merged them, or not at all.
     pub(super) is_final: bool,
+    /// The newest version among this entry and all earlier ones.
+    version: u16,
 }
 
 impl Context {
@@ -97,7 +99,12 @@ impl State {
     pub fn trial(view: &View) -> Self {
         // Decoded views are never dropped here: this State does not exist long enough for that to
         // save memory.
-        Self { view: view.clone(), cooled: DropMark::at(Revision(u64::MAX / 2)), ..Self::default() }
+        Self {
+            version: LOG_VERSION,
+            view: view.clone(),
+            cooled: DropMark::at(Revision(u64::MAX / 2)),
+            ..Self::default()
+        }
     }
 
     /// Applies one entry: every command in order, each atomically. When one is
@@ -117,7 +124,8 @@ impl State {
         }
         self.version = self.version.max(entry.version);
         let is_final = entry.version >= FINAL_SINCE;
-        let mut context = Context { at: entry.at, id: entry.id, uids: 0, is_final };
+        let mut context =
+            Context { at: entry.at, id: entry.id, uids: 0, is_final, version: self.version };
         self.view.applied_at = self.view.applied_at.max(entry.at);
         let outcomes = self.transact_all(entry.commands, &mut context);
         self.remember(entry.id, outcomes.clone());
@@ -344,7 +352,7 @@ impl State {
         context: &Context,
     ) -> Result<(), Refusal> {
         if key.is::<Service>() {
-            allocate::service(&self.view, key, &mut value)?;
+            allocate::service(&self.view, key, &mut value, context.version)?;
         } else if key.is::<Node>() {
             allocate::node(&self.view, &mut value)?;
         } else if key.is::<CustomResourceDefinition>() {
@@ -666,6 +674,12 @@ pub(super) fn keep_scheduled(status: &mut Value, live: &Value, context: &Context
             "type": "PodScheduled", "status": "True", "lastProbeTime": null,
             "lastTransitionTime": context.at.to_time(),
         }));
+    }
+    if let Some(generation) =
+        status.get("observedGeneration").filter(|_| context.version >= SCHEDULED_GENERATION_SINCE)
+        && let Some(scheduled) = kept.iter_mut().find(|c| c["type"] == "PodScheduled")
+    {
+        scheduled["observedGeneration"] = generation.clone();
     }
     match status["conditions"].as_array_mut() {
         Some(list) => {

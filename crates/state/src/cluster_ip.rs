@@ -6,12 +6,13 @@
 
 use std::net::IpAddr;
 
+use k8s_openapi::api::networking::v1::ServiceCIDR;
 use kinds::ip_family;
 use model::{Address, Cidr, Key, fnv1a};
 use serde_json::{Value, json};
 
 use super::{
-    command::Refusal,
+    command::{Refusal, SERVICE_CIDRS_SINCE},
     view::{ClusterConfig, View},
 };
 
@@ -31,6 +32,7 @@ pub(super) fn put(
     config: &ClusterConfig,
     key: &Key,
     value: &mut Value,
+    version: u16,
 ) -> Result<(), Refusal> {
     let spec = &mut value["spec"];
     let chosen = chosen(spec);
@@ -52,14 +54,54 @@ pub(super) fn put(
     }
     let mut addresses = vec![];
     for (i, range) in ranges.into_iter().enumerate() {
+        let has_more = version >= SERVICE_CIDRS_SINCE;
+        let more = || {
+            view.service_ranges()
+                .filter(move |one| has_more && one.base().is_ipv4() == range.base().is_ipv4())
+        };
+        // A Service keeps its address when its ServiceCIDR is deleted.
+        let is_allowed = |ip| {
+            range.contains(ip)
+                || view.holder_of_address(ip) == Some(key) && has_more
+                || more().any(|one| one.contains(ip))
+        };
         addresses.push(match chosen.get(i) {
-            Some(ip) => fixed(view, range, key, ip, i)?,
-            None => free(view, range, key)?,
+            Some(ip) => fixed(view, range, is_allowed, key, ip, i)?,
+            None => free(view, range, key).or_else(|full| {
+                more()
+                    .find_map(|one| free(view, one, key).ok().filter(|ip| one.contains(*ip)))
+                    .ok_or(full)
+            })?,
         });
     }
     spec["clusterIP"] = json!(addresses[0]);
     spec["clusterIPs"] = json!(addresses);
     Ok(())
+}
+
+impl View {
+    /// The configured Service ranges, then those of the usable ServiceCIDRs.
+    pub fn service_ranges(&self) -> impl Iterator<Item = Cidr<IpAddr>> {
+        let added = self.list::<ServiceCIDR>(None).filter(|(object, _)| !object.is_terminating());
+        self.config()
+            .into_iter()
+            .flat_map(ClusterConfig::service_ranges)
+            .chain(added.filter_map(|(_, one)| self.ranges_of(one)).flatten())
+    }
+
+    /// The ranges of a ServiceCIDR; `None` if one overlaps the pod network.
+    pub fn ranges_of(&self, added: &ServiceCIDR) -> Option<Vec<Cidr<IpAddr>>> {
+        let config = self.config()?;
+        let pods: [Option<Cidr<IpAddr>>; 2] = [
+            Some(Cidr::around(config.pod_base, config.pod_prefix).into()),
+            config.ipv6.map(|ipv6| ipv6.pods.into()),
+        ];
+        let ranges =
+            added.spec.as_ref()?.cidrs.iter().flatten().filter_map(|text| text.parse().ok());
+        ranges
+            .map(|range| pods.iter().flatten().all(|pods| !pods.overlaps(range)).then_some(range))
+            .collect()
+    }
 }
 
 /// The addresses that the author chose.
@@ -91,6 +133,7 @@ fn ranges(config: &ClusterConfig, spec: &Value) -> Result<Vec<Cidr<IpAddr>>, Ref
 fn fixed(
     view: &View,
     range: Cidr<IpAddr>,
+    is_allowed: impl Fn(IpAddr) -> bool,
     key: &Key,
     text: &str,
     i: usize,
@@ -107,7 +150,7 @@ fn fixed(
         let why = format!("provided IP is already allocated to {holder}");
         return Err(refuse("spec.clusterIPs", why));
     }
-    if !range.contains(address) {
+    if !is_allowed(address) {
         let why =
             format!("provided IP is not in the valid range. The range of valid IPs is {range}");
         return Err(refuse("spec.clusterIPs", why));

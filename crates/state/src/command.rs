@@ -15,8 +15,15 @@ use super::view::{ClusterConfig, Origin, main_source};
 /// replica must not guess their meaning.
 ///
 /// Version 3 has no new entries: its servers can also read a Raft log that is encrypted on disk.
-/// Version 5 has none either ([`ROSTERS_SINCE`]).
-pub const LOG_VERSION: u16 = 5;
+/// Nor do version 5 ([`ROSTERS_SINCE`]) and version 6.
+pub const LOG_VERSION: u16 = 6;
+
+/// From the first entry of this version on, Services get addresses from all ServiceCIDRs, and
+/// their health check port together with their node ports.
+pub(super) const SERVICE_CIDRS_SINCE: u16 = 6;
+
+/// From the first entry of this version on, `PodScheduled` has the generation that the agent saw.
+pub(super) const SCHEDULED_GENERATION_SINCE: u16 = 6;
 
 /// The first version whose servers honor witness rosters (docs/adr/0039-fencing.md). An older
 /// server must not lead once a roster exists, and stops at an entry of this version.

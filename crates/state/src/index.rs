@@ -40,6 +40,8 @@ impl View {
         for port in allocate::node_ports(object) {
             self.node_ports.insert(port, object.key().clone());
         }
+        self.health_ports
+            .extend(allocate::health_port(object).map(|port| (object.key().clone(), port)));
     }
 
     /// Updates [`View::drifted`] and [`View::hooks`] for one key.
@@ -133,6 +135,7 @@ impl View {
         for port in allocate::node_ports(object) {
             self.node_ports.remove(&port);
         }
+        self.health_ports.remove(object.key());
     }
 }
 

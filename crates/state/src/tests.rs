@@ -841,3 +841,45 @@ fn incremental_invariant_check_finds_what_the_full_check_finds() {
     }
     assert_eq!(check_step(&before, &before), vec![]);
 }
+
+/// Stored entries keep their result.
+#[test]
+fn version_6_allocates_from_service_cidrs_and_gives_health_ports() {
+    for version in [5, 6] {
+        let mut state = State::default();
+        let config = ClusterConfig { service_prefix: 27, ..ClusterConfig::with_id("test") };
+        state.apply(Entry {
+            version,
+            ..Entry::new(RequestId(0), AT, vec![Command::Configure(config)])
+        });
+        let mut ids = 1..;
+        let mut store = |object: Object| {
+            state.apply(Entry::new(
+                RequestId(ids.next().unwrap()),
+                AT,
+                vec![write(vec![put(&object, Expect::Any)])],
+            ));
+            state.view().object(object.key()).map(|stored| stored.value()["spec"].take())
+        };
+        for (name, range) in [("more", "203.0.113.0/24"), ("pods", "10.244.0.0/24")] {
+            store(object(json!({
+                "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR",
+                "metadata": { "name": name }, "spec": { "cidrs": [range] },
+            })));
+        }
+        let local = json!({ "type": "LoadBalancer", "externalTrafficPolicy": "Local" });
+        assert_eq!(
+            store(service("lb", local)).unwrap()["healthCheckNodePort"].is_number(),
+            version == 6
+        );
+        assert_eq!(
+            store(service("fixed", json!({ "clusterIP": "203.0.113.10" }))).is_some(),
+            version == 6
+        );
+        assert_eq!(store(service("pod", json!({ "clusterIP": "10.244.0.20" }))), None);
+        assert_eq!(
+            (0..30).all(|n| store(service(&format!("s{n}"), json!({}))).is_some()),
+            version == 6
+        );
+    }
+}

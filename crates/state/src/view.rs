@@ -270,6 +270,7 @@ pub struct View {
     pub(super) on_node: OrdMap<NodeName, OrdSet<Key>>,
     pub(super) addresses: OrdMap<IpAddr, Key>,
     pub(super) node_ports: OrdMap<u16, Key>,
+    pub(super) health_ports: OrdMap<Key, u16>,
     pub(super) digest: u64,
     /// The bytes of all objects.
     pub(super) bytes: u64,

@@ -476,6 +476,8 @@ fn conditions(
         list.into_iter().map(|(type_, state)| condition(type_, state, seen, now)).collect();
     let resize = resize(want, seen);
     conditions.extend(resize.map(|(type_, state)| condition(type_, state, seen, now)));
+    let generation = want.object.as_ref().and_then(|object| object.meta().generation);
+    conditions.iter_mut().for_each(|own| own.observed_generation = generation);
     conditions.extend(foreign(want, seen, &conditions));
     conditions
 }

@@ -335,6 +335,7 @@ fn explain_with(
     let nominated = pod.status.as_ref().and_then(|s| s.nominated_node_name.as_deref());
     let is_unchanged = before
         .is_some_and(|c| c.status == "False" && c.message.as_deref() == Some(message.as_str()))
+        && before.and_then(|c| c.observed_generation) == pod.metadata.generation
         && nominated == node.as_ref().map(NodeName::as_str);
     if !is_unchanged {
         let same = before.filter(|c| c.status == "False");
@@ -344,6 +345,7 @@ fn explain_with(
             status: "False".to_owned(),
             reason: Some(reason.to_owned()),
             message: Some(message.clone()),
+            observed_generation: pod.metadata.generation,
             last_transition_time: Some(since.unwrap_or_else(|| now.to_time())),
             ..PodCondition::default()
         };

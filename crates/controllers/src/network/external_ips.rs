@@ -179,7 +179,9 @@ impl<'a> Holders<'a> {
             return Some(format!("{ip} is in use by {gateway}"));
         }
         let config = self.view.config()?;
-        if config.is_service_address(ip) {
+        if self.view.holder_of_address(ip).is_some()
+            || self.view.service_ranges().any(|range| range.contains(ip))
+        {
             return Some(format!("{ip} is in the Service CIDR"));
         }
         let is_of_pods = match ip {

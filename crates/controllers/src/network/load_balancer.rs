@@ -405,23 +405,14 @@ fn ingress(address: &IpAddr) -> LoadBalancerIngress {
 }
 
 /// Gives a Service with `externalTrafficPolicy: Local` the port at which each node reports whether
-/// it has pods of the Service.
+/// it has pods of the Service, if it got none when it was stored.
 fn keep_health_port(view: &View, object: &Object, service: &Service, batch: &mut Batch) {
-    let (Some(spec), Some(config)) = (&service.spec, view.config()) else { return };
+    let Some(spec) = &service.spec else { return };
     let has = spec.health_check_node_port.is_some_and(|port| port != 0);
     if has || !is_local(service) {
         return;
     }
-    let services = view.list::<Service>(None);
-    let checks = services.filter_map(|(_, s)| s.spec.as_ref()?.health_check_node_port);
-    let checks: BTreeSet<i32> = checks.collect();
-    let count = u64::from(config.node_port_max - config.node_port_min) + 1;
-    let start = fnv1a(format!("{}#health", object.key().to_path()).as_bytes()) % count;
-    let port = (0..count).filter_map(|i| u16::try_from((start + i) % count).ok());
-    let mut port = port.map(|offset| config.node_port_min + offset);
-    let free =
-        |port: &u16| view.holder_of_port(*port).is_none() && !checks.contains(&i32::from(*port));
-    if let Some(port) = port.find(free) {
+    if let Some(port) = view.free_health_port(object.key(), &[]) {
         let spec = ServiceSpec { health_check_node_port: Some(port.into()), ..spec.clone() };
         batch.update(object, &Service { spec: Some(spec), ..service.clone() });
     }

@@ -19,6 +19,7 @@ pub(super) mod ingress;
 pub(super) mod ingress_class;
 pub(super) mod load_balancer;
 mod reserved;
+pub(crate) mod service_cidr;
 pub(super) mod service_range;
 pub(super) mod slices;
 mod split;

@@ -10,7 +10,7 @@ use k8s_openapi::{
 use model::Key;
 use state::{Change, View};
 
-const NAME: &str = "kubernetes";
+pub(super) const NAME: &str = "kubernetes";
 
 /// Creates the ServiceCIDR, and sets its Ready condition.
 pub(crate) const CONTROLLER: Controller =

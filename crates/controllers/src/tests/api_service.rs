@@ -83,3 +83,34 @@ fn default_service_cidr_object_exists_and_is_recreated() {
     world.settle();
     assert_eq!(range_and_conditions(&world), expected);
 }
+
+#[test]
+fn service_cidr_is_deleted_after_its_last_service() {
+    let mut world = World::new();
+    world.put(serde_json::json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR",
+        "metadata": { "name": "more" }, "spec": { "cidrs": ["203.0.113.0/24"] },
+    }));
+    world.put(serde_json::json!({
+        "apiVersion": "v1", "kind": "Service", "metadata": { "name": "a", "namespace": "default" },
+        "spec": { "clusterIP": "203.0.113.10", "ports": [{ "port": 80 }] },
+    }));
+    let reason = |world: &mut World| {
+        world.settle();
+        Some(
+            world
+                .view()
+                .get::<ServiceCIDR>("", "more")?
+                .status
+                .clone()?
+                .conditions?
+                .remove(0)
+                .reason,
+        )
+    };
+    assert_eq!(reason(&mut world).unwrap(), "InUse");
+    world.delete::<ServiceCIDR>("", "more");
+    assert_eq!(reason(&mut world).unwrap(), "Terminating");
+    world.delete::<Service>("default", "a");
+    assert_eq!(reason(&mut world), None);
+}

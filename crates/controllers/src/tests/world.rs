@@ -76,9 +76,16 @@ impl World {
             pool: Pool::default(),
             entries: 0,
         };
+        world.upgrade();
         world.apply(vec![Command::Configure(ClusterConfig::with_id("test"))]);
         world.settle();
         world
+    }
+
+    /// Switches to the rules of the newest log version.
+    fn upgrade(&mut self) {
+        self.state
+            .apply(Entry { version: LOG_VERSION, ..Entry::new(RequestId(0), self.now, vec![]) });
     }
 
     /// A second world, whose objects have other uids.
@@ -92,6 +99,7 @@ impl World {
     pub(super) fn resumed(&self) -> Self {
         let mut world = self.clone();
         world.state = State::resumed(self.view(), "second", self.now);
+        world.upgrade();
         world.sound = world.view().clone();
         world.work_queue = WorkQueue::default();
         world.entries += 1 << 32;

@@ -355,8 +355,7 @@ fn networking_group() -> Vec<KindInfo> {
         KindInfo::of::<ServiceCIDR>("servicecidr", 2)
             .table(&table::SERVICE_CIDR, table::service_cidr)
             .cluster()
-            .with_status()
-            .inert(),
+            .with_status(),
     ]
 }
 

@@ -157,7 +157,7 @@ fn entries_and_snapshots_use_a_version_that_all_servers_can_read() {
         serde_json::from_slice::<Value>(&state.to_snapshot()).unwrap()["version"].clone()
     };
     let mut bench = Bench::new();
-    for (format, version) in [(1, 1), (2, 2), (3, 2), (4, 4), (5, 5)] {
+    for (format, version) in [(1, 1), (2, 2), (3, 2), (4, 4), (5, 5), (6, 6)] {
         let puts = [web(format.into(), "web"), web(1, "other")];
         let draft = Draft::new(puts.map(|web| write(vec![put(&web, Expect::Any)])).into());
         let entry = bench.entry(&draft, format);
