@@ -43,7 +43,7 @@ impl Retention {
 
     /// The owner whose deletion also deletes the PVCs of a remaining pod.
     pub fn in_use(self, set: &Object) -> Option<OwnerReference> {
-        self.delete_with_set.then(|| reference(set))
+        self.delete_with_set.then(|| crate::batch::controlled_by(set))
     }
 
     /// The owner whose deletion also deletes the PVCs of a pod removed by scaling.
@@ -52,7 +52,7 @@ impl Retention {
     }
 }
 
-/// A non-controller owner reference: the PVC is only garbage collected with the owner.
+/// A non-controller owner reference: a PVC that a pod controls would be an ephemeral volume.
 fn reference(owner: &Object) -> OwnerReference {
     OwnerReference {
         api_version: owner.api_version().to_owned(),

@@ -560,6 +560,9 @@ fn complete(
     }
     annotate(&mut next.metadata, BIND_COMPLETED, YES);
     let of = volume.spec.clone().unwrap_or_default();
+    if status.phase.as_deref() != Some("Bound") {
+        status.current_volume_attributes_class_name = of.volume_attributes_class_name;
+    }
     *status = PersistentVolumeClaimStatus {
         phase: Some("Bound".to_owned()),
         access_modes: of.access_modes,

@@ -118,8 +118,15 @@ impl Kind for Job {
         check.immutable("spec.backoffLimitPerIndex", limit.0, limit.1);
         check.immutable("spec.managedBy", &before.managed_by, &after.managed_by);
         check.immutable("spec.successPolicy", &before.success_policy, &after.success_policy);
-        let started = live.status.as_ref().is_some_and(|s| s.start_time.is_some());
-        let waits = before.suspend == Some(true) && !started;
+        let is_idle = live.status.as_ref().is_none_or(|status| {
+            let is_stopped = status
+                .conditions
+                .iter()
+                .flatten()
+                .any(|c| c.type_ == "Suspended" && c.status == "True");
+            status.start_time.is_none() || is_stopped && status.active.unwrap_or(0) == 0
+        });
+        let waits = before.suspend == Some(true) && is_idle;
         let mut template = before.template.clone();
         if waits {
             steer(&mut template, &after.template);
@@ -262,7 +269,7 @@ fn validate_completions(before: &JobSpec, after: &JobSpec, check: &mut Check) {
     }
 }
 
-/// Copies the scheduling fields that may still change while a Job is suspended.
+/// Copies the scheduling fields and resources, which may still change while a Job is suspended.
 fn steer(template: &mut PodTemplateSpec, new: &PodTemplateSpec) {
     let (meta, new_meta) = (template.metadata.get_or_insert_default(), new.metadata.as_ref());
     meta.labels = new_meta.and_then(|m| m.labels.clone());
@@ -272,6 +279,11 @@ fn steer(template: &mut PodTemplateSpec, new: &PodTemplateSpec) {
         spec.affinity.clone_from(&new.affinity);
         spec.tolerations.clone_from(&new.tolerations);
         spec.scheduling_gates.clone_from(&new.scheduling_gates);
+        let old = spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten());
+        for (old, new) in old.zip(new.containers.iter().chain(new.init_containers.iter().flatten()))
+        {
+            old.resources.clone_from(&new.resources);
+        }
     }
 }
 

@@ -175,8 +175,9 @@ pub fn in_scope(spec: &ResourceQuotaSpec, object: &Object, value: &Value) -> boo
         "VolumeAttributesClass" => GroupKind::new("", "PersistentVolumeClaim"),
         _ => GroupKind::new("", "Pod"),
     };
-    all.iter()
-        .all(|scope| object.key().kind == kind_of_scope(scope) && holds(scope, &value["spec"]))
+    all.iter().all(|scope| {
+        object.key().kind == kind_of_scope(scope) && holds(scope, &value["spec"], &value["status"])
+    })
 }
 
 fn requirement(scope: &str) -> ScopedResourceSelectorRequirement {
@@ -187,7 +188,7 @@ fn requirement(scope: &str) -> ScopedResourceSelectorRequirement {
     }
 }
 
-fn holds(scope: &ScopedResourceSelectorRequirement, spec: &Value) -> bool {
+fn holds(scope: &ScopedResourceSelectorRequirement, spec: &Value, status: &Value) -> bool {
     let ends = spec["activeDeadlineSeconds"].as_i64().is_some();
     let best_effort = || {
         let lists = ["containers", "initContainers"];
@@ -204,7 +205,17 @@ fn holds(scope: &ScopedResourceSelectorRequirement, spec: &Value) -> bool {
         "BestEffort" => best_effort(),
         "NotBestEffort" => !best_effort(),
         "PriorityClass" => has_class(scope, &spec["priorityClassName"]),
-        "VolumeAttributesClass" => has_class(scope, &spec["volumeAttributesClassName"]),
+        "VolumeAttributesClass" => {
+            // While its class changes, a PVC counts for the old one and the new one.
+            let mut classes = vec![
+                &spec["volumeAttributesClassName"],
+                &status["currentVolumeAttributesClassName"],
+                &status["modifyVolumeStatus"]["targetVolumeAttributesClassName"],
+            ];
+            classes.retain(|class| class.as_str().is_some_and(|name| !name.is_empty()));
+            classes.extend(classes.is_empty().then_some(&Value::Null));
+            classes.iter().any(|class| has_class(scope, class))
+        }
         "CrossNamespacePodAffinity" => has_cross_namespace_affinity(spec),
         _ => false,
     }

@@ -63,7 +63,10 @@ pub(super) fn owned_by(
     let before = claim.meta().owner_references.clone().unwrap_or_default();
     let mut after = before.clone();
     after.retain(|o| o.uid != set.uid() && o.uid != pod.uid());
-    after.extend(owner.clone());
+    // The retention policy leaves the PVC of another controller alone.
+    if after.iter().all(|other| other.controller != Some(true)) {
+        after.extend(owner.clone());
+    }
     if after == before {
         return None;
     }
