@@ -94,18 +94,30 @@ pub(super) async fn counted<F: Future<Output = Response>>(
 ) -> Response {
     let response = match Class::of(info).is_long() {
         true => next(request).await,
-        false => {
-            let limit = Duration::from_secs(REQUEST_SECONDS_MAX);
+        false => match timeout(&request) {
+            Err(failure) => failure.into_response(),
             // The code is inline because a function with the future as its argument would hold the
             // future twice.
-            let answer = tokio::time::timeout(limit, next(request)).await;
-            answer.unwrap_or_else(|_late| late().into_response())
-        }
+            Ok(limit) => tokio::time::timeout(limit, next(request))
+                .await
+                .unwrap_or_else(|_late| late(limit).into_response()),
+        },
     };
     gate.count(response.status().as_u16());
     response
 }
 
-fn late() -> Failure {
-    Failure::timeout(format!("request timed out after {REQUEST_SECONDS_MAX}s: the server is busy"))
+/// The time limit of a request, which the parameter `timeout` can shorten.
+fn timeout(request: &Request) -> Result<Duration, Failure> {
+    let (query, max) =
+        (crate::query::Query::of(request.uri()), Duration::from_secs(REQUEST_SECONDS_MAX));
+    let Some(text) = query.get("timeout").filter(|text| !text.is_empty()) else { return Ok(max) };
+    let own = kinds::parse_duration(text).map_err(|why| {
+        Failure::bad_request(format!("invalid timeout specified in the request URL - time: {why}"))
+    })?;
+    Ok(if own.is_positive() { own.unsigned_abs().min(max) } else { max })
+}
+
+fn late(limit: Duration) -> Failure {
+    Failure::timeout(format!("request timed out after {limit:?}: the server is busy"))
 }

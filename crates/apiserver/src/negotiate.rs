@@ -10,6 +10,7 @@ pub(super) enum Format {
     #[default]
     Json,
     Yaml,
+    Protobuf,
 }
 
 /// How a response represents objects.
@@ -40,6 +41,7 @@ pub(super) enum Discovery {
     Aggregated(&'static str),
 }
 
+pub(super) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 const JSON: &str = "application/json";
 const YAML: &str = "application/yaml";
 
@@ -67,8 +69,8 @@ impl<'a> AcceptEntry<'a> {
         entry
     }
 
-    /// The format of this entry; `None` for protobuf, which the server does not write: clients that
-    /// ask for it accept JSON too.
+    /// The format of this entry; `None` for protobuf, which is the last resort: objects are
+    /// stored as JSON.
     fn format(&self) -> Option<Format> {
         match self.media {
             "" | "*/*" | JSON => Some(Format::Json),
@@ -118,6 +120,13 @@ pub(super) fn accepted(
         return Ok(ResponseFormat { format, form });
     }
     Err(refused(known, watch))
+}
+
+/// The form for which a client's first choice is protobuf.
+pub(super) fn protobuf_form(headers: &HeaderMap, list: bool) -> Option<Form> {
+    Some(AcceptEntry::parse(accept(headers).first()?))
+        .filter(|entry| entry.media == PROTOBUF)?
+        .form(list)
 }
 
 /// Rejects a client that accepts only tables or metadata: responses that are not stored objects

@@ -9,6 +9,7 @@
 //! (docs/adr/0036-rules.md).
 
 mod check;
+mod cost;
 mod eval;
 mod failure;
 mod lex;
@@ -25,10 +26,12 @@ mod types;
 mod url;
 mod value;
 
+pub use cost::{estimated_cost, occurrences_max};
 pub use failure::Failure;
 pub use meter::{Meter, OBJECT_COST_MAX, RULE_COST_MAX};
 pub use rule::Rule;
 pub use scope::{Bindings, Scope};
+pub use time_format::duration as parse_duration;
 pub use types::Type;
 pub use value::Value;
 

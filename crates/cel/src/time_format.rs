@@ -34,7 +34,7 @@ const UNITS: [(&str, i128); 7] = [
 ];
 
 /// Parses a duration such as `1h30m` or `-1.5s`.
-pub(super) fn duration(text: &str) -> Result<SignedDuration, Failure> {
+pub fn duration(text: &str) -> Result<SignedDuration, Failure> {
     let wrong = || {
         let shown: String = text.chars().take(40).collect();
         Failure::other(format!("invalid duration {shown:?}"))

@@ -43,6 +43,7 @@ pub const CONTROLLERS: &[Controller] = &[
     network::service_range::CONTROLLER,
     network::service_cidr::CONTROLLER,
     cluster::definition::CONTROLLER,
+    cluster::policy_status::CONTROLLER,
     cluster::rbac::CONTROLLER,
     cluster::aggregation::CONTROLLER,
     cluster::priority::CONTROLLER,

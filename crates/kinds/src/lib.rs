@@ -37,12 +37,14 @@ pub mod usage;
 pub use admission::{
     mutation_rules::{Merge, MutationRules},
     policy_rules::{Objection, PolicyRules, Sight, meets_conditions},
+    type_checking::expression_warnings,
 };
 pub use apiextensions::{
     custom::{
         CLEANUP, Conversion, ScalePaths, accept_names, mark_for_cleanup, new_object_mistakes,
     },
     definition_errors::new_definition_mistakes,
+    embedded::prune_embedded_metadata,
 };
 pub use apiregistration::{
     api_service::{METRICS_API_SERVICE, group_priority, group_versions},
@@ -59,6 +61,7 @@ pub use batch::{
     cron_job::is_run_of,
     job_selector::with_own_selector,
 };
+pub use cel::parse_duration;
 pub use certificates::signing_request::Holder;
 pub use codec::{
     manifest::{LAST_APPLIED, as_manifest, serves_program, with_notes, without_values},

@@ -95,7 +95,9 @@ fn operation(of: &Operation) -> Value {
     let parameters: Vec<Value> =
         of.query.iter().filter_map(|name| parameter_in("query", name)).collect();
     let mut value = super::common(of);
-    value["parameters"] = parameters.into();
+    if !parameters.is_empty() {
+        value["parameters"] = parameters.into();
+    }
     value["responses"] = responses.into();
     if let Some(body) = &of.body {
         let schema = json!({ "schema": { "$ref": format!("{AFTER}{body}") } });

@@ -4,6 +4,7 @@
 //! has in JSON. Called by [`codec`](super::codec). Not here: defaults or validation. Unknown
 //! fields are skipped, as in Kubernetes.
 
+pub(crate) mod encode;
 mod special;
 mod wire;
 

@@ -92,3 +92,11 @@ proptest! {
         drop(decode(&body));
     }
 }
+
+#[test]
+fn encoded_objects_decode_to_themselves() {
+    for line in GOLDEN.lines() {
+        let object = without_nulls(serde_json::from_str(line.split_once('\t').unwrap().1).unwrap());
+        assert_eq!(without_nulls(decode(&encode::encode(&object).unwrap()).unwrap()), object);
+    }
+}

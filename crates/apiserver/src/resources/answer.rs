@@ -22,6 +22,7 @@ use super::{
 use crate::{
     Backend, Failure, gzip,
     negotiate::{self, Form, Format, ResponseFormat},
+    protobuf::encode::encode,
 };
 
 /// Bytes of a list that are buffered before sending: large enough to keep per-chunk overhead low,
@@ -42,6 +43,7 @@ pub(super) struct Shape {
     pub(super) include: Include,
     pretty: bool,
     gzip: bool,
+    prefers_protobuf: bool,
     opener: Opener,
     pub(super) now: Timestamp,
 }
@@ -69,7 +71,15 @@ pub(super) struct ListMeta {
 
 impl Shape {
     pub(super) fn of(ask: &ParsedRequest, list: bool, now: Timestamp) -> Result<Self, Failure> {
-        let accepted = negotiate::accepted(&ask.headers, list, ask.verb == "watch")?;
+        let protobuf = negotiate::protobuf_form(&ask.headers, list);
+        let accepted =
+            negotiate::accepted(&ask.headers, list, ask.verb == "watch").or_else(|failure| {
+                let is_known =
+                    kinds::codec::types::of_kind(&ask.api_version, &ask.info.kind).is_some();
+                let form =
+                    protobuf.filter(|form| is_known && *form == Form::Objects).ok_or(failure)?;
+                Ok::<_, Failure>(ResponseFormat { format: Format::Protobuf, form })
+            })?;
         let include = match accepted.form {
             Form::Table(_) => Include::of(&ask.query)?,
             _ => Include::default(),
@@ -78,7 +88,17 @@ impl Shape {
         let gzip = gzip::is_accepted(&ask.headers);
         let (info, api_version) = (ask.info.clone(), ask.api_version.clone());
         let opener = ask.opener.clone();
-        Ok(Self { info, api_version, accepted, include, pretty, gzip, opener, now })
+        Ok(Self {
+            info,
+            api_version,
+            accepted,
+            include,
+            pretty,
+            gzip,
+            prefers_protobuf: protobuf.is_some(),
+            opener,
+            now,
+        })
     }
 
     /// Whether the response contains objects as they are stored.
@@ -130,6 +150,15 @@ impl Shape {
                 json = reread(&json, |value| serde_yaml::to_string(value).ok());
                 "application/yaml"
             }
+            Format::Protobuf => {
+                match serde_json::from_slice(&json).ok().as_ref().and_then(encode) {
+                    Some(encoded) => {
+                        json = encoded;
+                        negotiate::PROTOBUF
+                    }
+                    None => "application/json",
+                }
+            }
             Format::Json => {
                 if self.pretty {
                     json = reread(&json, |value| serde_json::to_string_pretty(value).ok());
@@ -153,7 +182,7 @@ impl Shape {
         let meta = serde_json::to_string(meta).unwrap_or_default();
         let size: usize = objects.iter().map(|object| object.bytes().len()).sum();
         let pieces = Pieces { shape: self.clone(), meta: Some(meta), objects: objects.into_iter() };
-        if self.accepted.format == Format::Yaml || self.pretty {
+        if self.accepted.format != Format::Json || self.pretty {
             let whole: Vec<u8> = pieces.flat_map(|piece| piece.to_vec()).collect();
             return self.bytes(StatusCode::OK, whole);
         }
@@ -184,6 +213,10 @@ impl Shape {
     fn item(&self, object: &Object, out: &mut Vec<u8>) {
         match self.accepted.form {
             Form::Objects => out.extend_from_slice(&self.json(object)),
+            // In protobuf items have no kind, and client-go compares them with single objects.
+            Form::Metadata if self.prefers_protobuf => {
+                out.extend(format!(r#"{{"metadata":{}}}"#, raw_metadata(object)).bytes())
+            }
             Form::Metadata => out.extend(metadata_of(object)),
             Form::Table(_) => table::row(self, object, self.now, out),
         }
@@ -227,15 +260,19 @@ impl Iterator for Pieces {
     }
 }
 
-/// The metadata of an object.
-pub(super) fn metadata_of(object: &Object) -> Vec<u8> {
+fn raw_metadata(object: &Object) -> &str {
     #[derive(Deserialize)]
     struct Parts<'a> {
         #[serde(borrow)]
         metadata: &'a RawValue,
     }
     let parts: Option<Parts<'_>> = serde_json::from_slice(object.bytes()).ok();
-    let metadata = parts.map_or("{}", |parts| parts.metadata.get());
+    parts.map_or("{}", |parts| parts.metadata.get())
+}
+
+/// The metadata of an object.
+pub(super) fn metadata_of(object: &Object) -> Vec<u8> {
+    let metadata = raw_metadata(object);
     format!(
         r#"{{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":{metadata}}}"#
     )

@@ -78,7 +78,12 @@ impl Fields {
                 "metadata.namespace" => object.key().namespace.to_string(),
                 field => text_of(decoded.get_or_insert_with(|| self.shown(object)), field),
             };
-            (found == requirement.value) == requirement.equal
+            // Released programs know the agent by its own name, and others as the kubelet.
+            let is_kubelet = found == "mainstay-agent"
+                && requirement.value == "kubelet"
+                && ["source", "reportingComponent", "reportingController"]
+                    .contains(&&*requirement.field);
+            (found == requirement.value || is_kubelet) == requirement.equal
         })
     }
 }

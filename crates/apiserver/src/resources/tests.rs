@@ -1,5 +1,6 @@
 //! Requests against an in-memory State, and their responses.
 
+mod clients;
 mod commits;
 mod custom;
 mod custom_mistakes;

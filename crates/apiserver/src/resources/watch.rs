@@ -29,7 +29,11 @@ use super::{
     options::{Filter, ReadVersion},
     table,
 };
-use crate::{Api, Failure, negotiate::Form};
+use crate::{
+    Api, Failure,
+    negotiate::{Form, Format},
+    protobuf::encode::watch_frames,
+};
 
 /// Seconds between two bookmarks: Kubernetes' minute. A client that reconnects at a revision older
 /// than the history must list again.
@@ -142,11 +146,18 @@ pub(super) async fn watch(api: &Api, ask: &ParsedRequest) -> Result<Response, Fa
         converted: BTreeMap::new(),
         over: false,
     };
-    let lines = stream::unfold(watcher, |mut watcher| async move {
+    let is_protobuf = watcher.shape.accepted.format == Format::Protobuf;
+    let media = if is_protobuf {
+        "application/vnd.kubernetes.protobuf;stream=watch"
+    } else {
+        "application/json"
+    };
+    let lines = stream::unfold(watcher, move |mut watcher| async move {
         let bytes = watcher.next().await?;
+        let bytes = if is_protobuf { watch_frames(&bytes)?.into() } else { bytes };
         Some((Ok::<_, std::io::Error>(bytes), watcher))
     });
-    let headers = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
+    let headers = [(header::CONTENT_TYPE, HeaderValue::from_static(media))];
     Ok((headers, Body::from_stream(lines)).into_response())
 }
 

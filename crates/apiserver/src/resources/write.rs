@@ -41,10 +41,6 @@ pub(super) async fn create(api: &Api, ask: &ParsedRequest) -> Result<Response, F
     let (mut value, field_warnings) = body::sent(api, ask, options.strictness)?;
     body::identify(ask, &mut value)?;
     set_namespace(ask, &mut value)?;
-    if version_of(&value).is_some() {
-        let text = "resourceVersion should not be set on objects to be created";
-        return Err(options::without_reason(text));
-    }
     let named = value["metadata"]["name"].as_str().is_some_and(|name| !name.is_empty());
     for _ in 1..TRIES_MAX {
         let wanted = with_name(api, value.clone());
@@ -79,6 +75,10 @@ async fn created(
     let view = api.view();
     let sent = value.clone();
     let (admitted, admission) = prepare(api, ask, &view, options, value, Onto::Nothing).await?;
+    if version_of(&sent).is_some() && ask.verb == "create" {
+        let text = "resourceVersion should not be set on objects to be created";
+        return Err(options::without_reason(text));
+    }
     let key = admitted.object.key().clone();
     let change = write_path::Change {
         info: &ask.info,
@@ -212,7 +212,8 @@ async fn prepare(
         _ => not_admitted(&ask.info, &name, paths.rename(errors)),
     };
     let converted = conversion::to_stored(api, ask, view, value, live, strictness).await?;
-    let conversion::StoredForm { mut value, api_version, warnings } = converted.map_err(refused)?;
+    let conversion::StoredForm { mut value, api_version, mut warnings } =
+        converted.map_err(refused)?;
     let (user, info, api_version) = (&ask.user, &*ask.info, api_version.as_str());
     let attempt = Attempt { user, view, info, api_version, subresource, live };
     admission::mutate(&attempt, &mut value)?;
@@ -221,6 +222,12 @@ async fn prepare(
         Onto::All(live) => view.kinds().replace(live, value, strictness),
         Onto::Status(live) => view.kinds().admit_status(live, value, strictness),
     };
+    let unknown = kinds::prune_embedded_metadata(info, live, &mut value, strictness, &mut warnings);
+    if !unknown.is_empty() {
+        return Err(refused(
+            [admit(value, strictness).err().unwrap_or_default(), unknown].concat(),
+        ));
+    }
     let is_hooked = ::admission::webhooks::concerns(view, info);
     let unread = is_hooked.then(|| value.clone());
     let mut admitted = admit(value, strictness);

@@ -25,6 +25,7 @@ pub(super) mod lease;
 pub(super) mod namespace;
 pub(super) mod node;
 pub(super) mod pod_group;
+pub(crate) mod policy_status;
 pub(super) mod priority;
 pub(super) mod quota;
 pub(super) mod rbac;

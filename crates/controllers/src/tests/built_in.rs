@@ -179,3 +179,23 @@ fn aggregated_cluster_roles_include_the_rules_of_selected_roles() {
     assert_eq!(resources(&world, "all"), [""; 0]);
     assert!(!resources(&world, "admin").iter().any(|name| name == "toys"));
 }
+
+#[test]
+fn admission_policy_is_type_checked() {
+    let mut world = World::new();
+    let expressions = ["object.spec.replicas > 1", "object.spec.replicas > '1'", "object.spek"];
+    world.put(json!({
+        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingAdmissionPolicy",
+        "metadata": { "name": "p" },
+        "spec": {
+            "matchConstraints": { "resourceRules": [{
+                "apiGroups": ["apps"], "apiVersions": ["v1"], "resources": ["deployments"],
+                "operations": ["CREATE"],
+            }] },
+            "validations": expressions.map(|text| json!({ "expression": text })),
+        },
+    }));
+    world.settle();
+    let policy = world.view().objects().find(|object| object.key().name == "p").unwrap().value();
+    expect_test::expect![[""]].assert_eq(&format!("{:#}", policy["status"]));
+}

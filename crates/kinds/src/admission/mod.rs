@@ -3,4 +3,5 @@
 pub(crate) mod admission_policy;
 pub(crate) mod mutation_rules;
 pub(crate) mod policy_rules;
+pub(crate) mod type_checking;
 pub(crate) mod webhook;

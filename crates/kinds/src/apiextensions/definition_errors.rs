@@ -70,6 +70,7 @@ fn check_version(version: &Value, at: &str, check: &mut Check) {
     }
     check_metadata(&schema["properties"]["metadata"], &schema_at, check);
     check_schema(schema, &schema_at, check);
+    check_costs(schema, Some(1), &schema_at, check);
     let fields = items(&version["selectableFields"]);
     let mut seen = BTreeSet::new();
     for (i, path) in fields.iter().filter_map(|field| field["jsonPath"].as_str()).enumerate() {
@@ -171,6 +172,28 @@ fn check_schema(schema: &Value, at: &str, check: &mut Check) {
     }
     for word in ["items", "additionalProperties"].into_iter().filter(|w| schema[w].is_object()) {
         check_schema(&schema[word], &format!("{at}.{word}"), check);
+    }
+}
+
+/// `count` is the maximum number of values of this schema in an object, if it is bounded.
+fn check_costs(schema: &Value, count: Option<u64>, at: &str, check: &mut Check) {
+    const COST_MAX: u64 = 10_000_000;
+    for (i, rule) in items(&schema["x-kubernetes-validations"]).iter().enumerate() {
+        let once = cel::estimated_cost(rule["rule"].as_str().unwrap_or_default(), schema);
+        if once.saturating_mul(count.unwrap_or_else(|| cel::occurrences_max(schema))) > COST_MAX {
+            let text = "estimated rule cost exceeds budget: simplify the rule, or add maxItems \
+                        and maxProperties to the arrays and maps that it reads or is inside of";
+            check.forbidden(format!("{at}.x-kubernetes-validations[{i}].rule"), text);
+        }
+    }
+    for (name, inner) in schema["properties"].as_object().into_iter().flatten() {
+        check_costs(inner, count, &format!("{at}.properties[{name}]"), check);
+    }
+    for (word, bound) in [("items", "maxItems"), ("additionalProperties", "maxProperties")] {
+        if schema[word].is_object() {
+            let count = count.zip(schema[bound].as_u64()).map(|(a, b)| a.saturating_mul(b));
+            check_costs(&schema[word], count, &format!("{at}.{word}"), check);
+        }
     }
 }
 

@@ -3,4 +3,5 @@
 pub(crate) mod custom;
 pub(crate) mod custom_resource_definition;
 pub(crate) mod definition_errors;
+pub(crate) mod embedded;
 pub(crate) mod structural;

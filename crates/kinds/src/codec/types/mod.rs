@@ -159,6 +159,11 @@ impl Message {
         own.chain(inner.flat_map(Self::fields)).collect()
     }
 
+    /// The fields that are sent in protobuf, in order; an inline message is one field.
+    pub fn numbered(&self) -> impl Iterator<Item = &Field> {
+        self.numbers.range(1..).filter_map(|(_, name)| self.fields.get(name))
+    }
+
     /// A field by its number in protobuf.
     pub fn number(&self, number: u32) -> Option<&Field> {
         self.fields.get(self.numbers.get(&number)?)
