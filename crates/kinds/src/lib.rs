@@ -131,7 +131,7 @@ pub use networking::{
 };
 pub use registry::{
     all::{Kinds, ServedKind},
-    inert::{inert_fields, mounted_volumes},
+    inert::{IGNORED_POD_FIELDS, IgnoredField, inert_fields, mounted_volumes},
     info::{KindInfo, ServedAs, Strictness},
     lookup, lookup_resource, registry,
     rest::{PatchForm, Subresource},

@@ -202,6 +202,12 @@ pub(crate) fn kinds() -> String {
         page += &format!("\nIn {owner}:\n\n");
         fields.iter().for_each(|field| page += &format!("- `{field}`\n"));
     }
+    page += "\nAnywhere in the Pod spec:\n\n| Field | In | Result |\n|---|---|---|\n";
+    for kinds::IgnoredField { parents, name, supported, effect } in kinds::IGNORED_POD_FIELDS {
+        let except =
+            if supported.is_empty() { String::new() } else { format!(", except `{supported}`") };
+        page += &format!("| `{name}`{except} | `{}` | {effect} |\n", parents.join("`, `"));
+    }
     let mounted: Vec<String> = kinds::mounted_volumes().map(|name| format!("`{name}`")).collect();
     page += &format!("\nSupported volume types: {}.\n", mounted.join(", "));
     page
