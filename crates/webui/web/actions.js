@@ -211,7 +211,7 @@ function form(label, { text, details, fields = [], run, danger }, { message, bus
     h(
       'div',
       { class: 'buttons' },
-      h('button', { type: 'button', key: 'close', onclick: () => box.close() }, dismiss),
+      h('button', { type: 'button', key: 'close', autofocus: !fields.length, onclick: () => box.close() }, dismiss),
       done || !run
         ? null
         : h('button', { class: look, key: 'go', disabled: busy }, busy ? 'Working…' : label),

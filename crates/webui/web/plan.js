@@ -36,7 +36,7 @@ export function plan(report) {
   }));
   return [
     report.problems.length ? [h('p', 'The cluster would reject this commit:'), problems(report.problems)] : null,
-    report.warnings.length ? problems(report.warnings, 'Warnings') : null,
+    report.warnings.length ? [h('p', 'Warnings:'), problems(report.warnings, 'Warnings')] : null,
     rows.length
       ? h('ul', { class: 'changes' }, rows.map(one))
       : report.problems.length

@@ -3,6 +3,7 @@
 import { mayDo } from '../access.js';
 import { cluster } from '../cluster.js';
 import { findKind, objectPath } from '../resources/api.js';
+import { healthLines, keyOf } from '../resources/health.js';
 import { get, query } from '../server.js';
 
 /** @import { Fields, Kind, KubeObject } from '../resources/api.js' */
@@ -60,6 +61,8 @@ export const overview = () => cluster.overview;
 /** An object as events and plans name it. */
 export const nameOf = (/** @type {Key} */ { kind, namespace, name }) =>
   `${kind} ${namespace ? `${namespace}/` : ''}${name}`;
+
+export const healthOf = (/** @type {Key} */ key) => healthLines().get(keyOf(key));
 
 export const workloadOf = (/** @type {Key} */ key) =>
   overview()?.workloads.find((/** @type {Key} */ one) => nameOf(one) === nameOf(key));

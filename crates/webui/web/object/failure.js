@@ -11,6 +11,9 @@ import { nameOf } from './data.js';
 /** The message of the event `Crashed` ends with the container's last output. */
 const CRASH = /^(Container (\S+) .*?)(?:: (.*))?$/s;
 
+/** A message such as `Error: ImagePullBackOff` explains nothing. */
+const STATE_ONLY = /^Error: \w+$/;
+
 /** Warnings that explain why a pod stays in a state that is normally transient. */
 const BLOCKERS = new Map([
   ['Running', ['Crashed', 'Unhealthy']],
@@ -29,13 +32,15 @@ export function failureOf({ key, pods, events, why }) {
   /** @type {Failure[]} */
   const failures = unready.flatMap((pod) => {
     const name = nameOf({ ...key, kind: 'Pod', name: pod.name });
-    const reasons = BLOCKERS.get(pod.state) ?? ['Crashed'];
-    const warning = events.find(({ object, reason }) => object === name && reasons.includes(reason));
+    const reasons = BLOCKERS.get(pod.state) ?? ['Crashed', 'Failed'];
+    const warning = events.find(
+      ({ object, reason, message }) => object === name && reasons.includes(reason) && !STATE_ONLY.test(message),
+    );
     if (!warning && tone(pod) !== 'bad') return [];
     const alike = unready.filter((one) => one.state === pod.state && one.message === pod.message);
     const crash = warning?.reason === 'Crashed' && warning.message.match(CRASH);
     if (crash) return { pod, alike, headline: crash[1], container: crash[2], output: crash[3] };
-    return { pod, alike, headline: '', output: pod.message || warning?.message };
+    return { pod, alike, headline: '', output: warning?.message ?? pod.message };
   });
   return failures.find(({ container }) => container) ?? failures[0];
 }

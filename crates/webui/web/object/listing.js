@@ -4,6 +4,9 @@ import { h } from '../draw.js';
 
 /** @typedef {{ numbers: (number | '')[], content: unknown, look?: string, aside?: unknown }} Line */
 
+/** The browser lays out only the chunks near the screen: a CustomResourceDefinition has thousands of lines. */
+const CHUNK_LINES = 100;
+
 /**
  * @param {string} label
  * @param {Line[]} lines
@@ -18,10 +21,13 @@ export function listing(label, lines, heading) {
       h('code', content),
       aside,
     );
+  const chunks = Array.from({ length: Math.ceil(lines.length / CHUNK_LINES) }, (_, at) =>
+    h('div', lines.slice(at * CHUNK_LINES, (at + 1) * CHUNK_LINES).map(row)),
+  );
   return h(
     'div',
     { class: 'listing', role: 'group', 'aria-label': label, key: label },
     heading ? h('div', { class: 'listing-head' }, heading) : null,
-    h('div', { class: 'listing-lines' }, lines.map(row)),
+    h('div', { class: 'listing-lines' }, chunks),
   );
 }

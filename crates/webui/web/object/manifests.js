@@ -14,6 +14,12 @@ import { toYaml, yamlLines } from './yaml.js';
 
 const COPIED_MS = 2000;
 
+/**
+ * The last object as YAML. Every change in the cluster redraws the page, but few change this object.
+ * @type {{ json: string, text: string, lines: ReturnType<typeof yamlLines> } | undefined}
+ */
+let formatted;
+
 /** @type {(object: Fields | undefined, path: string[]) => unknown} */
 const valueAt = (object, path) => path.reduce((value, key) => value?.[key], object);
 
@@ -79,13 +85,17 @@ function noManifest({ live, manifestError }) {
  * @param {(path: string[]) => unknown} aside
  */
 function yamlListing(label, object, heading, aside) {
-  const text = toYaml(object);
-  const lines = yamlLines(text).map(({ content, path }, at) => ({
+  const json = JSON.stringify(object);
+  if (formatted?.json !== json) {
+    const text = toYaml(object);
+    formatted = { json, text, lines: yamlLines(text) };
+  }
+  const lines = formatted.lines.map(({ content, path }, at) => ({
     numbers: [at + 1],
     content,
     aside: path && aside(path),
   }));
-  return listing(label, lines, [heading, copyButton(text)]);
+  return listing(label, lines, [heading, copyButton(formatted.text)]);
 }
 
 /** @param {string} text */

@@ -5,7 +5,8 @@ import { releaseCard, releases } from '../canary.js';
 import { h } from '../draw.js';
 import { commitLink, hrefs, objectLink, section, state, table, tone } from '../parts.js';
 import { details } from '../resources/details.js';
-import { overview, workloadOf } from './data.js';
+import { stateWord } from '../text.js';
+import { overview, healthOf } from './data.js';
 import { failureCard, failureOf } from './failure.js';
 import { isSecret, masked, secretData } from './secrets.js';
 
@@ -21,7 +22,7 @@ export function summary(data, redraw) {
     key.kind === 'Deployment' &&
     overview() &&
     releases().find(({ deployments }) => deployments.includes(`${key.namespace}/${key.name}`));
-  const message = data.report?.message || workloadOf(key)?.message;
+  const message = data.report?.message || healthOf(key)?.message;
   const isSaid = failure || (release && message?.endsWith(release.message));
   // The diagnosis repeats a failure for each container, pod and owner.
   const diagnosis = h(
@@ -92,7 +93,10 @@ function steps(why) {
     if (/^[A-Z]/.test(what)) return objectLink(`${what} ${name}`);
     return what === 'file' ? h('code', name) : name;
   };
-  const rows = why.map((step, at) => ({ key: `${at} ${step.what}`, cells: [step.what, link(step), step.says] }));
+  const rows = why.map((step, at) => ({
+    key: `${at} ${step.what}`,
+    cells: [step.what, link(step), stateWord(step.what, step.says)],
+  }));
   return table({
     caption: 'Diagnosis',
     hidden: true,

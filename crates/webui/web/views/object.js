@@ -2,7 +2,7 @@
 
 import * as actions from '../actions.js';
 import { h } from '../draw.js';
-import { load, may, originOf, workloadOf } from '../object/data.js';
+import { healthOf, load, may, originOf, workloadOf } from '../object/data.js';
 import { deleteButton, restartButton } from '../object/operations.js';
 import { podLinks, summary } from '../object/summary.js';
 import { commitLink, hrefs, state, title, tone } from '../parts.js';
@@ -97,7 +97,7 @@ function heading(data) {
  */
 function facts({ key, live, report, pods, manifest }) {
   const workload = workloadOf(key);
-  const health = workload ?? (key.kind === 'Pod' ? pods[0] : null);
+  const health = healthOf(key) ?? (key.kind === 'Pod' ? pods[0] : null);
   const { place = report?.source, commit = report?.commit } = originOf(live);
   return h(
     'p',
