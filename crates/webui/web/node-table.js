@@ -5,7 +5,7 @@ import { bar, hrefs, state, table } from './parts.js';
 import { scope } from './scope.js';
 import { bytes, cores, count, span } from './text.js';
 
-/** @import { Usage } from './resources/usage.js' */
+/** @typedef {import('./resources/usage.js').Usage} Usage */
 
 /**
  * @typedef {object} NodeSummary
