@@ -231,11 +231,14 @@ fn manifests_and_previews_show_a_team_only_the_files_of_its_own_source() {
     let manifest = |name, namespace| {
         format!("/mainstay/v1/manifest?files=true&object=cm/{name}&namespace={namespace}")
     };
-    teams.shop.pushes("first.yaml", &map("first", "shop", "two"));
+    let head = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: first, namespace: shop}\n";
+    let [one, two] = ["one", "two"].map(|value| format!("{head}data:\n  a: {value}\n"));
+    teams.shop.pushes("first.yaml", &one);
+    teams.shop.pushes("first.yaml", &two);
     teams.await_text(&["configmap", "first", "-n", "shop"], "two");
 
     let own = json("shop", "get", &manifest("first", "shop"));
-    assert_eq!(own["files"]["first.yaml"], map("first", "shop", "two"));
+    assert_eq!(own["files"]["first.yaml"], two);
     assert_eq!(own["comparable"]["desired"], own["comparable"]["live"]);
     for (pointer, field) in own["fields"].as_object().unwrap() {
         assert_eq!(field["commit"] == own["commit"], pointer.starts_with("/data/"), "{own}");

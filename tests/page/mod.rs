@@ -121,6 +121,16 @@ fn error_graph_rises_at_a_bad_commit_and_falls_at_its_revert() {
     on_new_cluster("tests/page/graphs.js");
 }
 
+#[test]
+fn edit_in_the_browser_shows_its_plan_and_becomes_a_commit() {
+    on_new_cluster("tests/page/edit.js");
+}
+
+#[test]
+fn every_kind_is_listed_with_details_graphs_and_logs() {
+    on_new_cluster("tests/page/resources.js");
+}
+
 fn on_new_cluster(script: &'static str) {
     if let Some(missing) = missing() {
         testutil::skip(&testutil::test_name(), testutil::Missing::Setup, missing);

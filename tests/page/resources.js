@@ -189,6 +189,36 @@ const checks = {
     await page.getByRole('heading', { name: 'ConfigMap shop/settings' }).waitFor();
   },
 
+  async 'a heading sorts its list by value, and the order is kept in the address'(page) {
+    const cells = { a: ['2h', '1Gi'], b: ['90s', '<none>'], c: ['3m5s', '900Mi'] };
+    const rows = Object.entries(cells).map(([name, each]) => ({ object: { metadata: { name } }, cells: each }));
+    const json = { columnDefinitions: [{ name: 'Age' }, { name: 'Capacity' }], rows };
+    await page.route('**/persistentvolumes?*', (route) => route.fulfill({ json }));
+    await open(page, '#/resources/PersistentVolume?sort=Age');
+    await page.reload();
+    await see(page, '900Mi');
+    const order = async () => (await page.getByRole('rowheader').allInnerTexts()).join('');
+    assert.equal(await order(), 'bca');
+    await inspect(page);
+    await page.getByRole('button', { name: 'Capacity' }).focus();
+    for (const [expected, address] of Object.entries({ cab: '=Capacity', acb: '=-Capacity', abc: 'Volume' })) {
+      await page.keyboard.press('Enter');
+      assert.equal(await order(), expected);
+      assert((await page.evaluate(() => location.hash)).endsWith(address));
+    }
+    await page.unroute('**/persistentvolumes?*');
+  },
+
+  async 'the graph marks a missing ConfigMap, and its tab keeps the focus'(page) {
+    await page.route('**/shop/configmaps', (route) => route.fulfill({ json: { items: [] } }));
+    await open(page, '#/objects/Deployment/shop/cart');
+    await page.reload();
+    await page.getByRole('link', { name: 'Graph', exact: true }).press('Enter');
+    await page.getByRole('link', { name: 'ConfigMap settings Not found', exact: true }).waitFor();
+    assert.equal(await page.locator(':focus').innerText(), 'Graph');
+    await page.unroute('**/shop/configmaps');
+  },
+
   async 'the logs of all pods are merged, followed and searched'(page) {
     await open(page, '#/logs/shop/deployment%2Fcart');
     await see(page, '6 lines');

@@ -581,7 +581,7 @@ fn mainstay_kinds_are_validated_on_admission() {
     assert_eq!(freeze(whole), "");
     expect_test::expect![[r#"
         spec.until: Invalid value: "tomorrow": must be a timestamp with a time zone, such as 2026-12-24T18:00:00Z
-        spec.reason: Required value: shown to the authors of blocked commits
+        spec.reason: Required value: explain the freeze to the authors of blocked commits
         spec.paths[0]: Invalid value: "../x": must be a path inside the repository, such as apps/shop"#]]
     .assert_eq(&freeze(serde_json::json!({ "until": "tomorrow", "paths": ["../x"] })));
 }

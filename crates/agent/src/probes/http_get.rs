@@ -204,7 +204,7 @@ mod tests {
         let result = run(purpose, url(false, "127.0.0.1", port, path).unwrap(), &headers).await;
         server.abort();
         let seen = seen.lock().unwrap().clone();
-        (result, seen)
+        (result.map(drop), seen)
     }
 
     #[tokio::test]

@@ -125,11 +125,14 @@ mod tests {
               "node": {
                 "cpu": {
                   "time": "1970-01-01T00:01:00Z",
+                  "usageCoreNanoSeconds": 9000000000,
                   "usageNanoCores": 5000
                 },
                 "memory": {
                   "availableBytes": 600,
+                  "rssBytes": 200,
                   "time": "1970-01-01T00:01:00Z",
+                  "usageBytes": 700,
                   "workingSetBytes": 400
                 },
                 "nodeName": "n1"

@@ -197,5 +197,20 @@ fn admission_policy_is_type_checked() {
     }));
     world.settle();
     let policy = world.view().objects().find(|object| object.key().name == "p").unwrap().value();
-    expect_test::expect![[""]].assert_eq(&format!("{:#}", policy["status"]));
+    expect_test::expect![[r#"
+        {
+          "observedGeneration": 1,
+          "typeChecking": {
+            "expressionWarnings": [
+              {
+                "fieldRef": "spec.validations[1].expression",
+                "warning": "apps/v1, Kind=Deployment: ERROR: <input>:1:22: found no matching overload for '_>_' applied to '(int, string)'\n | object.spec.replicas > '1'\n | .....................^"
+              },
+              {
+                "fieldRef": "spec.validations[2].expression",
+                "warning": "apps/v1, Kind=Deployment: ERROR: <input>:1:7: undefined field 'spek'\n | object.spek\n | ......^"
+              }
+            ]
+          }
+        }"#]].assert_eq(&format!("{:#}", policy["status"]));
 }

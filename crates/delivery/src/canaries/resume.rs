@@ -15,8 +15,8 @@ use state::{MAIN_SOURCE, View};
 
 use super::{
     copies::{attached, configuration, copy},
-    validation::HOW_TO_SKIP,
     start::can_defer,
+    validation::HOW_TO_SKIP,
 };
 use crate::{
     candidate::Candidate, repository::RepositoryView, source_account, source_policy,

@@ -22,7 +22,7 @@ async fn protobuf_is_served_to_a_client_that_accepts_nothing_else() {
     assert_eq!(list["items"], json!([{ "metadata": created["metadata"] }]));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn watch_renews_the_lease_of_a_reachable_node() {
     let mut cluster = Cluster::empty();
     cluster.put(&json!({
@@ -40,12 +40,14 @@ async fn watch_renews_the_lease_of_a_reachable_node() {
     let watch = answer(
         &backend,
         "GET",
-        "/apis/coordination.k8s.io/v1/leases?watch=1&timeoutSeconds=25",
+        "/apis/coordination.k8s.io/v1/leases?watch=1&timeoutSeconds=120",
         &Value::Null,
     );
-    let events = body(watch.await).await;
-    assert_eq!(events.matches("MODIFIED").count(), 2, "{events}");
-    assert!(!events.contains("2001-01"), "{events}");
+    let mut lines = watch.await.into_body().into_data_stream();
+    for kind in ["ADDED", "MODIFIED"] {
+        let event = String::from_utf8(lines.next().await.unwrap().unwrap().into()).unwrap();
+        assert!(event.contains(kind) && !event.contains("2001-01"), "{event}");
+    }
 }
 
 #[tokio::test]

@@ -391,8 +391,8 @@ fn encrypted_secret_in_a_kustomization_stays_encrypted_after_a_write() {
             password: ENC[…
             user: ENC[…
           new-canary: false, ann: false
-        == one: Refused(Refused([Problem { file: "two.yaml", line: 0, field: "", message: "Secret default/one would be stored unencrypted in this file, and the file contains other objects: move it to its own file so that it can be sealed", reason: None}]))
-        == db-prod: Refused(Refused([Problem { file: "base/db.yaml", line: 0, field: "", message: "this sealed file is also used by other objects, and a patch that changes only Secret default/db-prod would be unencrypted: change it for all of them with `sops`, or move the object to its own file", reason: None}]))
+        == one: Refused(Refused([Problem { file: "two.yaml", line: 0, field: "", message: "Secret default/one would be stored unencrypted in this file, and the file contains other objects: move it to its own file so that it can be sealed", reason: None }]))
+        == db-prod: Refused(Refused([Problem { file: "base/db.yaml", line: 0, field: "", message: "this sealed file is also used by other objects, and a patch that changes only Secret default/db-prod would be unencrypted: change it for all of them with `sops`, or move the object to its own file", reason: None }]))
         == db-prod: Made
         prod/kustomization.yaml
           patches:
