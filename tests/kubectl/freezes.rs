@@ -33,7 +33,7 @@ fn freeze_blocks_changes_until_thawed_or_expired() {
 
     let wrote = world.kubectl(0, "kubectl", &["label", "cm", "owned", "-n", "free", "x=y"]);
     let refused = wrote.unwrap_err();
-    assert!(refused.contains("blocked by freeze freeze until"), "{refused}");
+    assert!(refused.contains("blocked by freeze \"freeze\" until"), "{refused}");
     assert!(refused.contains("the audit"), "{refused}");
     world.pushes("one.yaml", &map("one"));
     let held = git(&world.work(), &["rev-parse", "HEAD"]);
@@ -49,7 +49,7 @@ fn freeze_blocks_changes_until_thawed_or_expired() {
         let repository = world.work().join("../repo.git");
         let shown = Command::new("git").args(args).current_dir(repository).output().unwrap();
         String::from_utf8_lossy(&shown.stdout)
-            .starts_with("Held (Frozen): blocked by freeze freeze")
+            .starts_with("Held (Frozen): blocked by freeze \"freeze\"")
     });
 
     // The commit that ends the freeze is made on top of the held commit: both are admitted.

@@ -134,7 +134,7 @@ fn decided(
         Some(freeze) if command.override_freeze => format!("(overrides freeze {freeze}) {reason}"),
         Some(freeze) => {
             return Err(format!(
-                "blocked by freeze {freeze}: add --override-freeze to promote anyway"
+                "blocked by freeze \"{freeze}\": add --override-freeze to promote anyway"
             ));
         }
         None => reason.clone(),

@@ -95,7 +95,7 @@ impl Release {
         }
         let (by, reason) = match self.status.decisions.pop() {
             Some(last) => (last.by, last.reason),
-            None => (CLUSTER.to_owned(), "the commit skips the steps".to_owned()),
+            None => (CLUSTER.to_owned(), "a later commit skipped the remaining steps".to_owned()),
         };
         self.end(Phase::Promoted, &by, &reason, facts.now);
         self.keep_seconds = Some(facts.keep_seconds.max(DRAIN_SECONDS));
@@ -111,7 +111,7 @@ impl Release {
             (None, ..) => self.show(true, format!("waiting for {command}")),
             (Some(end), ..) if end > facts.now => self.show(false, "analyzing".to_owned()),
             (_, Some((name, until)), _) => {
-                self.show(true, format!("blocked by freeze {name} until {until}"))
+                self.show(true, format!("blocked by freeze \"{name}\" until {until}"))
             }
             (.., Verdict::Passed(evidence)) => self.finish_steps(1, CLUSTER, evidence, facts.now),
             (.., Verdict::Pending(why)) => self.show(false, why.clone()),

@@ -172,7 +172,7 @@ fn concerns(spec: &FreezeSpec, key: &Key, file: &str) -> bool {
 /// The reason why a commit is held, in one sentence.
 pub fn hold_message(hold: &CommitHold) -> String {
     format!(
-        "blocked by freeze {} until {}: {}; add the trailer {OVERRIDE_TRAILER} to override the freeze for one commit",
+        "blocked by freeze \"{}\" until {}: {}; to override it, push the change with the trailer {OVERRIDE_TRAILER}",
         hold.freeze,
         Timestamp(hold.until_at),
         hold.reason

@@ -79,7 +79,7 @@ fn state(world: &World, name: &CommitName) -> CommitState {
 fn freeze_in_the_main_source_blocks_other_sources_until_lifted() {
     let mut world = in_a_freeze("");
     waits(&mut world);
-    expect!["False Frozen: blocked by freeze audit until 2023-11-14T23:13:20Z: the audit; add the trailer Freeze-Override to override the freeze for one commit"]
+    expect!["False Frozen: blocked by freeze \"audit\" until 2023-11-14T23:13:20Z: the audit; to override it, push the change with the trailer Freeze-Override"]
     .assert_eq(&ready(&world));
     assert_eq!(state(&world, &named('c')), CommitState::Held);
     assert_eq!(world.view().head_of("team").unwrap().commit, id('b'));

@@ -345,7 +345,7 @@ fn freeze_of_a_source_blocks_changes_and_deletion_of_its_units() {
     let problems = look(&mut world, &tip('c', &["a"]));
     assert!(
         problems.starts_with(
-            "team-b: its directory was removed, but deleting the unit is blocked by freeze audit"
+            "team-b: its directory was removed, but deleting the unit is blocked by freeze \"audit\""
         ),
         "{problems}"
     );
