@@ -55,6 +55,10 @@ fn locate(
     let synced = kinds.adopt(live, &found.object).unwrap_or(found.object);
     let mut comparable =
         Comparable { desired: redacted(live, synced.value()), live: redacted(live, live.value()) };
+    if key.kind == model::GroupKind::new("", "Pod") {
+        kinds::unplace(&mut comparable.desired);
+        kinds::unplace(&mut comparable.live);
+    }
     if base.view.origin(key)?.open
         && let Some(replicas) = comparable.desired.pointer_mut("/spec/replicas")
     {

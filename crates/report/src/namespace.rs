@@ -63,6 +63,7 @@ impl<'a> NamespaceReports<'a> {
         let mut commits = own.unwrap_or_else(|| self.main_history());
         commits.truncate(COMMITS_MAX);
         Overview {
+            namespace: Some(self.namespace.to_owned()),
             at: String::new(),
             status: self.status().of_own_source(),
             commits,

@@ -20,6 +20,9 @@ pub(super) const COMMITS_MAX: usize = 12;
 pub struct Overview {
     /// The current time on the responding server (RFC 3339).
     pub at: String,
+    /// The namespace that the overview is limited to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
     /// The status of the cluster.
     pub status: ClusterStatus,
     /// The newest commits of the main source, the newest first.
@@ -46,6 +49,7 @@ impl Overview {
 pub fn overview(view: &View, log: LogFacts) -> Overview {
     let line = |object| HealthLine::of(view, object);
     Overview {
+        namespace: None,
         at: String::new(),
         status: status(view, log),
         commits: history(view, MAIN_SOURCE).into_iter().take(COMMITS_MAX).collect(),

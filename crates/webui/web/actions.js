@@ -176,6 +176,8 @@ export async function ask(label, { preview, ...question }) {
     asked = null;
     draw(box);
     opener?.focus();
+    // The action may have removed or disabled its opener.
+    if (document.activeElement === document.body) document.querySelector('main h1')?.focus();
   };
   box.showModal();
   if (!preview) return;

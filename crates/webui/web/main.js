@@ -101,6 +101,7 @@ async function enter() {
   for (const link of document.querySelectorAll(':is(#views, .kinds) [aria-current]')) {
     link.scrollIntoView({ block: 'nearest', inline: 'nearest' });
   }
+  if (document.activeElement.matches('.object-tabs [aria-current]')) return;
   main.querySelector(open.values.has('search') ? '.search' : 'h1')?.focus({ preventScroll: true });
 }
 

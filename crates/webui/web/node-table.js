@@ -55,9 +55,9 @@ export function nodeBars(node, usage) {
  * @param {NodeSummary[]} nodes
  * @param {Map<string, Usage>} [usage] By node name.
  */
-export function nodeTable(nodes, usage) {
+export function nodeTable(nodes, usage, drawTable = table) {
   const bars = nodes.map((node) => nodeBars(node, usage));
-  return table({
+  return drawTable({
     caption: 'Nodes',
     hidden: true,
     columns: [['Node', 'whole'], 'State', ...Object.keys(bars[0] ?? {}).map((name) => [name, 'amount labelled'])],

@@ -106,11 +106,13 @@ export function objectLink(object, attributes = {}) {
   );
 }
 
+const plainHeading = (name, attributes) => h('th', attributes, name);
+
 /**
  * A table. A column is its heading, or a heading with a class for its cells. Each row is a list of
- * cells with a `key`. `empty` is said instead of a table without rows.
+ * cells with a `key`. `empty` is said instead of a table without rows. `heading` draws a column's heading.
  */
-export function table({ caption, columns, rows, empty, hidden = false }) {
+export function table({ caption, columns, rows, empty, hidden = false }, heading = plainHeading) {
   if (!rows.length) return h('p', { class: 'empty' }, empty);
   const heads = columns.map((column) => (Array.isArray(column) ? column : [column, '']));
   const cell = (content, at) =>
@@ -130,7 +132,7 @@ export function table({ caption, columns, rows, empty, hidden = false }) {
       'thead',
       h(
         'tr',
-        heads.map(([name, look]) => h('th', { scope: 'col', class: look || null }, name)),
+        heads.map(([name, look]) => heading(name, { scope: 'col', class: look || null })),
       ),
     ),
     h(

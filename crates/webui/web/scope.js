@@ -23,11 +23,11 @@ export function chooseNamespace(namespace) {
   location.reload();
 }
 
-/** @param {{ status: Status, workloads: { namespace?: string }[] }} overview */
-export function updateScope({ status, workloads }) {
+/** @param {{ status: Status, namespace?: string }} overview */
+export function updateScope({ status, namespace }) {
   // The status of a namespace names no server.
   scope.isRestricted = !status.log.server;
-  scope.namespace = scope.isRestricted ? chosenNamespace() || status.namespace || workloads[0]?.namespace || '' : '';
+  scope.namespace = scope.isRestricted ? chosenNamespace() || namespace || '' : '';
   scope.source = status.ownSource?.name ?? '';
 }
 
@@ -41,3 +41,10 @@ export function reportPath(route, values = {}) {
   const source = (values.source === 'main' && scope.source) || values.source;
   return `mainstay/v1/${route}${query({ ...values, namespace, source })}`;
 }
+
+/**
+ * The path of the commits of exactly this source, even for a team that has its own.
+ * @param {string} source
+ */
+export const commitsPath = (source, rest = '') =>
+  `mainstay/v1/commits${rest}${query({ namespace: chosenNamespace(), source })}`;

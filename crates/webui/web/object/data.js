@@ -3,7 +3,9 @@
 import { mayDo } from '../access.js';
 import { cluster } from '../cluster.js';
 import { findKind, objectPath } from '../resources/api.js';
+import { cached } from '../resources/cache.js';
 import { healthLines, keyOf } from '../resources/health.js';
+import { commitsPath } from '../scope.js';
 import { get, query } from '../server.js';
 
 /** @import { Fields, Kind, KubeObject } from '../resources/api.js' */
@@ -57,6 +59,9 @@ import { get, query } from '../server.js';
 
 /** @returns {Fields | null} */
 export const overview = () => cluster.overview;
+
+/** @type {(source: string) => Fields[]} The commits that the cluster remembers, the newest first. */
+export const commitsOf = (source) => cached(`commits ${source}`, () => get(commitsPath(source))).value ?? [];
 
 /** An object as events and plans name it. */
 export const nameOf = (/** @type {Key} */ { kind, namespace, name }) =>
@@ -115,6 +120,7 @@ export async function load([id, place, name], needsManifest, previous) {
   const report = reports.find((one) => nameOf(one) === nameOf(key));
   const pods = podsOf(report, why);
   const about = new Set([key, ...pods.map(({ name }) => ({ kind: 'Pod', namespace, name }))].map(nameOf));
+  const heads = overview()?.status.sources.map((/** @type {Fields} */ { observedCommit }) => observedCommit);
   /** @type {Data} */
   const data = {
     ...found,
@@ -125,7 +131,7 @@ export async function load([id, place, name], needsManifest, previous) {
     why,
     pods,
     events: events.filter((event) => about.has(event.object)).reverse(),
-    version: `${found.live?.metadata.resourceVersion} ${overview()?.commits[0]?.commit}`,
+    version: `${found.live?.metadata.resourceVersion} ${overview()?.commits[0]?.commit} ${overview()?.status.running?.commit} ${heads}`,
     revealed: previous?.revealed ?? new Set(),
   };
   // Only its manifest tells whether a ConfigMap is sealed.

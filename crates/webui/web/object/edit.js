@@ -2,10 +2,11 @@
 
 import { ask } from '../actions.js';
 import { h } from '../draw.js';
-import { table } from '../parts.js';
+import { mark, table } from '../parts.js';
 import { token } from '../server.js';
+import { clock } from '../text.js';
 import { ConflictError, editable, parseEdit, writeOf } from './change.js';
-import { may, nameOf } from './data.js';
+import { may, nameOf, originOf, overview } from './data.js';
 import { textDiff } from './diff.js';
 import { createEditor } from './editor.js';
 import { isEqual } from './merge.js';
@@ -79,6 +80,7 @@ export function editTab(data, redraw) {
   const plain = data.kind.id === 'Secret' ? ' Write new values in plain text under stringData.' : '';
   return [
     draft.isMasked && h('p', { class: 'quiet' }, `A value that you leave as ${HIDDEN} does not change.${plain}`),
+    originOf(data.live).place && overview()?.status.freezes?.map(freezeNotice),
     problem(draft),
     h('div', { key: editor, mount: (/** @type {Element} */ parent) => parent.append(editor.node) }),
     h(
@@ -97,6 +99,13 @@ export function editTab(data, redraw) {
       h('span', h('kbd', 'Ctrl'), ' ', h('kbd', 'Enter'), ' to review. Nothing changes until you confirm.'),
     ),
   ];
+}
+
+/** @param {{ name: string, until: string, reason: string, only?: string[] }} freeze */
+function freezeNotice({ name, until, reason, only = [] }) {
+  const limit = only.length ? ` (${only.join(', ')})` : '';
+  const text = `Frozen until ${clock(until)}: ${reason}${limit}. Edits that this freeze covers are rejected.`;
+  return h('p', { class: 'notice held', key: `freeze ${name}` }, mark('held'), h('span', text));
 }
 
 /** @param {Draft} draft */

@@ -2,6 +2,7 @@
 
 import { h } from '../draw.js';
 import { commitLink, mark } from '../parts.js';
+import { commitsOf } from './data.js';
 import { textDiff } from './diff.js';
 import { listing } from './listing.js';
 import { isEqual } from './merge.js';
@@ -53,20 +54,37 @@ export function desiredTab(data) {
     `Rendered from source ${manifest.source} at `,
     commitLink(manifest.commit, manifest.source),
   );
-  return yamlListing('Desired YAML', masked(manifest.desired, data), heading, (path) => originLinks(data, path));
+  return [
+    unapplied(manifest.source),
+    yamlListing('Desired YAML', masked(manifest.desired, data), heading, (path) => originLinks(data, path)),
+  ];
+}
+
+/** @param {string} source */
+function unapplied(source) {
+  const [newest] = commitsOf(source);
+  if (!['Held', 'Refused'].includes(newest?.state)) return null;
+  const text = ['This tab uses the applied commit. The latest one, ', commitLink(newest.commit, source), `, is ${newest.state}.`];
+  return h('p', { class: 'notice held', key: 'unapplied' }, mark('held'), h('span', text));
 }
 
 /** @type {Tab} */
 export function diffTab(data) {
   if (!data.manifest) return noManifest(data);
-  const { comparable } = data.manifest;
+  const { comparable, source } = data.manifest;
+  const [inGit, replicas] = [data.manifest.desired, comparable.desired].map(({ spec }) => spec?.replicas);
+  const isScaled = Number.isInteger(inGit) && inGit !== replicas;
+  const notice = unapplied(source);
+  const same = `No differences: the live object matches ${notice ? 'the applied commit' : 'Git'}.`;
   const [live, desired] = [masked(comparable.live, data), masked(comparable.desired, data)];
   const legend = [h('span', { class: 'state bad' }, '− Live'), h('span', { class: 'state good' }, '+ Desired')];
   const ignored = `${isSecret(data) ? 'Secret values, status' : 'Status'} and controller-managed metadata`;
   return [
+    notice,
     isEqual(live, desired)
-      ? h('p', { class: 'notice good' }, mark('good'), h('span', 'No differences: the live object matches Git.'))
+      ? h('p', { class: 'notice good' }, mark('good'), h('span', same))
       : textDiff(toYaml(live), toYaml(desired), h('span', { class: 'facts' }, legend)),
+    isScaled && h('p', `The cluster manages spec.replicas, which is ${replicas}; Git has ${inGit}.`),
     h('p', { class: 'quiet' }, `${ignored} are not compared.`),
   ];
 }

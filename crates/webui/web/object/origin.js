@@ -4,7 +4,7 @@ import { ask } from '../actions.js';
 import { h } from '../draw.js';
 import { hrefs, when } from '../parts.js';
 import { short } from '../text.js';
-import { getManifest, overview } from './data.js';
+import { commitsOf, getManifest, overview } from './data.js';
 import { listing } from './listing.js';
 import { isSecret, onRequest } from './secrets.js';
 
@@ -34,7 +34,7 @@ export function originLinks(data, path) {
   if (!id) return h('span', { class: 'origin' }, place);
   const commit = manifest.commits[id];
   // The cluster has a page only for the commits that it remembers.
-  const isKnown = overview()?.commits.some((/** @type {{ commit: string }} */ one) => one.commit === id);
+  const isKnown = [...(overview()?.commits ?? []), ...commitsOf(manifest.source)].some((one) => one.commit === id);
   const link = isKnown ? { href: hrefs.commit(id, manifest.source) } : external(commit?.url);
   return h(
     'span',

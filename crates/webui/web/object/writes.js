@@ -2,6 +2,7 @@
 
 import { h } from '../draw.js';
 import { plan } from '../plan.js';
+import { commitsPath } from '../scope.js';
 import { get, post, query } from '../server.js';
 import { originOf } from './data.js';
 import { HIDDEN, isSecret, onRequest } from './secrets.js';
@@ -61,10 +62,10 @@ export async function confirmation(data, write) {
  * @param {Fields} result
  * @param {Commit} commit
  */
-async function commitId({ live }, result, { subject }) {
+async function commitId({ live }, result, { source, subject }) {
   const id = originOf(result).commit;
   if (id && id !== originOf(live).commit) return id;
-  const newest = (await get('mainstay/v1/overview').catch(() => null))?.commits[0];
+  const newest = (await get(commitsPath(source)).catch(() => null))?.[0];
   return newest?.subject === subject ? newest.commit : undefined;
 }
 
@@ -73,7 +74,7 @@ async function commitId({ live }, result, { subject }) {
  * @param {Commit} commit
  */
 async function describe(data, { source, author, subject, file, patch, plan: report }) {
-  const manifest = originOf(data.live).place?.replace(/:\d+$/, '');
+  const manifest = originOf(data.live).place?.replace(/:\d+$/, '').replace(`${source}:`, '');
   const diffs = patch ? (await import('./diff.js')).fileDiffs(patch, manifest) : null;
   return [
     h(

@@ -4,9 +4,9 @@ import { h } from '../draw.js';
 import { section, when } from '../parts.js';
 import { loadStyles } from '../styles.js';
 import { link, pairs, properties, tableSection } from './fields.js';
-import { httpRoute, ingress, service } from './network.js';
+import { gateway, httpRoute, ingress, service } from './network.js';
 import { claim, configMap, volume } from './storage.js';
-import { cronJob, pod, workload } from './workloads.js';
+import { autoscaler, cronJob, pod, workload } from './workloads.js';
 
 /** @import { KubeObject } from './api.js' */
 
@@ -30,8 +30,10 @@ const KINDS = {
   'apps/v1 Deployment': workload,
   'apps/v1 ReplicaSet': workload,
   'apps/v1 StatefulSet': workload,
+  'autoscaling/v2 HorizontalPodAutoscaler': autoscaler,
   'batch/v1 CronJob': cronJob,
   'batch/v1 Job': workload,
+  'gateway.networking.k8s.io/v1 Gateway': gateway,
   'gateway.networking.k8s.io/v1 HTTPRoute': httpRoute,
   'networking.k8s.io/v1 Ingress': ingress,
 };

@@ -1,8 +1,9 @@
 // Draws the resource graph around one object.
 
+import { mayDo } from '../access.js';
 import { h } from '../draw.js';
 import { hrefs, mark, tone } from '../parts.js';
-import { Refusal } from '../server.js';
+import { Refusal, get } from '../server.js';
 import { loadStyles } from '../styles.js';
 import { count } from '../text.js';
 import { graphlib, layout } from '../vendor/dagre.js';
@@ -10,6 +11,7 @@ import { cached, list } from './cache.js';
 import { healthLines } from './health.js';
 import { podState } from './pods.js';
 import { neighborhood } from './relations.js';
+import { METADATA } from './usage.js';
 
 /** @import { KubeObject } from './api.js' */
 /** @import { HealthLine } from './health.js' */
@@ -53,7 +55,10 @@ export function graph(object) {
   const { vertices, edges } = neighborhood(object, value.objects);
   const lines = healthLines();
   const [center, ...others] = vertices.map((each) => {
-    const isMissing = !each.object && each.namespace === namespace && value.kinds.includes(each.kind);
+    const isMissing = !each.object && each.namespace === namespace && (value.kinds.includes(each.kind) || isAbsent(each));
+    if (isMissing && edges.every(({ from, to, isOptional }) => from !== each && (to !== each || isOptional))) {
+      return { ...each, word: 'Not found (optional)', tone: 'idle' };
+    }
     return { ...each, ...(isMissing ? { word: 'Not found', tone: 'bad' } : stateOf(each, lines.get(each.key))) };
   });
   const shown = worstOfEachKind(others);
@@ -67,6 +72,18 @@ export function graph(object) {
       hidden > 0 && ` Not shown: ${count(hidden, 'more object')}.`,
     ),
   ];
+}
+
+/**
+ * Whether a ConfigMap or a Secret is known not to exist. Only metadata is loaded.
+ * @param {Vertex} vertex
+ */
+function isAbsent({ kind, namespace, name }) {
+  const resource = { ConfigMap: 'configmaps', Secret: 'secrets' }[kind];
+  if (!resource || !mayDo({ verb: 'list', resource, namespace })) return false;
+  const path = `api/v1/namespaces/${namespace}/${resource}`;
+  const { value } = cached(`names ${path}`, () => get(path, { headers: { accept: METADATA } }));
+  return value?.items.every((/** @type {KubeObject} */ { metadata }) => metadata.name !== name);
 }
 
 /** @param {Box[]} boxes */
@@ -122,7 +139,7 @@ function picture(boxes, edges) {
   const { width, height } = model.graph();
   return h(
     'svg',
-    { width, height },
+    { width, height, viewBox: `0 0 ${width} ${height}` },
     arrows,
     sorted.map((each) => box(each, each.key === boxes[0].key)),
   );

@@ -1,4 +1,4 @@
-// The details of Services, Ingresses and HTTPRoutes.
+// The details of Services, Ingresses, Gateways and HTTPRoutes.
 
 import { h } from '../draw.js';
 import { state } from '../parts.js';
@@ -80,15 +80,33 @@ export function ingress({ metadata: { namespace }, spec, status }) {
 export function httpRoute({ metadata, spec }) {
   /** @type {(fallback: string, references?: Fields[]) => unknown} */
   const links = (fallback, references = []) =>
-    references.map(({ kind = fallback, namespace = metadata.namespace, name, port }) =>
-      h('div', link(kind, namespace, name), port && `:${port}`),
+    references.map(({ kind = fallback, namespace = metadata.namespace, name, port, weight }) =>
+      h('div', link(kind, namespace, name), port && `:${port}`, references.length > 1 && weight >= 0 && ` (weight ${weight})`),
     );
-  const rules = spec.rules?.map((/** @type {Fields} */ { matches = [{}], backendRefs }) => [
-    chips(matches.map((/** @type {Fields} */ { path }) => path?.value ?? '/')),
+  const match = (/** @type {Fields} */ { method, path, headers = [], queryParams = [] }) => [
+    `${method ?? ''} ${path?.type ?? 'PathPrefix'} ${path?.value ?? '/'}`.trim(),
+    ...headers.map((/** @type {Fields} */ { name, value }) => `${name}: ${value}`),
+    ...queryParams.map((/** @type {Fields} */ { name, value }) => `?${name}=${value}`),
+  ];
+  const rules = spec.rules?.map((/** @type {Fields} */ { matches = [{}], filters = [], backendRefs }) => [
+    matches.map((/** @type {Fields} */ each) => h('div', chips(match(each)))),
+    filters.map((/** @type {Fields} */ { type }) => type).join(', ') || '–',
     links('Service', backendRefs),
   ]);
   return {
     facts: { Hostnames: chips(spec.hostnames), Gateways: links('Gateway', spec.parentRefs) },
-    sections: [tableSection('Rules', ['Paths', 'Backends'], rules)],
+    sections: [tableSection('Rules', ['Matches', 'Filters', 'Backends'], rules)],
+  };
+}
+
+/** @type {Describe} */
+export function gateway({ spec, status }) {
+  const listeners = spec.listeners?.map((/** @type {Fields} */ each) => [each.name, each.protocol, each.port, each.hostname ?? '*']);
+  return {
+    facts: {
+      'Gateway class': spec.gatewayClassName,
+      Address: chips(status?.addresses?.map((/** @type {Fields} */ { value }) => value)),
+    },
+    sections: [tableSection('Listeners', ['Name', 'Protocol', 'Port', 'Hostname'], listeners)],
   };
 }

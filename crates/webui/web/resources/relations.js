@@ -8,13 +8,13 @@ import { containersOf, podSpec } from './pods.js';
 
 /**
  * @typedef {Reference & { key: string, object?: KubeObject }} Vertex Without `object`, it is only referred to.
- * @typedef {{ from: Vertex, to: Vertex, isOwner: boolean }} Edge
+ * @typedef {{ from: Vertex, to: Vertex, isOwner: boolean, isOptional?: boolean }} Edge
  */
 
 /**
  * The objects that an object names.
  * @param {KubeObject} object
- * @returns {Reference[]} Some have no name.
+ * @returns {(Reference & { isOptional?: boolean })[]} Some have no name.
  */
 function references(object) {
   const { apiVersion, kind, metadata, spec } = object;
@@ -45,9 +45,11 @@ function references(object) {
     ),
     ...each(containersOf(object), ({ env, envFrom = [] }) => [...envFrom, ...each(env, (one) => one.valueFrom ?? [])]),
   ];
+  /** @type {(kind: string, source?: Fields) => object} */
+  const uses = (kind, source) => ({ ...to(kind, source?.secretName ?? source?.name), isOptional: source?.optional });
   return each(sources, (one) => [
-    to('ConfigMap', (one.configMap ?? one.configMapRef ?? one.configMapKeyRef)?.name),
-    to('Secret', one.secret?.secretName ?? (one.secret ?? one.secretRef ?? one.secretKeyRef)?.name),
+    uses('ConfigMap', one.configMap ?? one.configMapRef ?? one.configMapKeyRef),
+    uses('Secret', one.secret ?? one.secretRef ?? one.secretKeyRef),
     to('PersistentVolumeClaim', one.persistentVolumeClaim?.claimName),
   ]);
 }
@@ -89,10 +91,11 @@ export function neighborhood(center, others) {
     const { uid = '', namespace, ownerReferences = [] } = object.metadata;
     // What a template refers to is drawn at its pods, if it has any.
     const named = owners.has(uid) && object.kind !== 'Pod' && podSpec(object) ? [] : references(object);
+    /** @type {typeof named} */
     const used = [...named.filter(({ name }) => name), ...selectedPods(object, pods).map(referenceTo)];
     return [
       ...ownerReferences.map(({ kind, name }) => ({ from: vertex({ kind, namespace, name }), to: own, isOwner: true })),
-      ...used.map((each) => ({ from: own, to: vertex(each), isOwner: false })),
+      ...used.map((each) => ({ from: own, to: vertex(each), isOwner: false, isOptional: each.isOptional })),
     ];
   });
   const start = vertex(referenceTo(center));

@@ -33,7 +33,7 @@ export function claim({ metadata: { namespace, name }, spec, status }) {
 }
 
 /** @type {Describe} */
-export const volume = ({ spec, status }) => ({
+export const volume = ({ metadata, spec, status }) => ({
   facts: {
     Status: status?.phase,
     Capacity: spec.capacity?.storage,
@@ -41,6 +41,8 @@ export const volume = ({ spec, status }) => ({
     'Reclaim policy': spec.persistentVolumeReclaimPolicy,
     'Storage class': link('StorageClass', '', spec.storageClassName),
     Claim: link('PersistentVolumeClaim', spec.claimRef?.namespace, spec.claimRef?.name),
+    Node: link('Node', '', metadata.annotations?.['local.mainstay.io/node']),
+    Source: spec.nfs ? `${spec.nfs.server}:${spec.nfs.path}` : (spec.csi?.driver ?? (spec.local ?? spec.hostPath)?.path),
   },
 });
 

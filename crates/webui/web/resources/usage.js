@@ -12,7 +12,7 @@ import { cached, listed } from './cache.js';
 /** @type {Record<string, number>} */
 const EXPONENTS = { n: -3, u: -2, m: -1, k: 1, K: 1, M: 2, G: 3, T: 4, P: 5, E: 6 };
 const BY_AGE = { followsChanges: false };
-const METADATA = 'application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io';
+export const METADATA = 'application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io';
 
 export const USAGE_COLUMNS = [
   ['CPU usage', 'number'],
@@ -20,7 +20,7 @@ export const USAGE_COLUMNS = [
 ];
 
 /** @param {string | number} quantity `250m`, `16Mi` or `1e3` */
-function parseQuantity(quantity = 0) {
+export function parseQuantity(quantity = 0) {
   const [, digits, prefix, binary] = /^(.*?)([numkKMGTPE]?)(i?)$/.exec(String(quantity)) ?? [];
   return Number(digits) * (binary ? 1024 : 1000) ** (EXPONENTS[prefix] ?? 0);
 }

@@ -65,6 +65,27 @@ export function cronJob(object) {
   };
 }
 
+/** @type {Describe} */
+export function autoscaler({ metadata, spec, status }) {
+  const { kind, name } = spec.scaleTargetRef;
+  // Besides its type, a metric has one field, which is named after the type.
+  const bodies = (/** @type {Fields[] | undefined} */ list) =>
+    (list ?? []).map((metric) => Object.values(metric).find((value) => value instanceof Object) ?? {});
+  const label = (/** @type {Fields} */ each) => `${each.container ?? ''} ${each.name ?? each.metric?.name}`;
+  const amount = (/** @type {Fields} */ { averageUtilization, averageValue, value } = {}) =>
+    averageUtilization === undefined ? (averageValue ?? value ?? 'unknown') : `${averageUtilization}%`;
+  const current = new Map(bodies(status?.currentMetrics).map((each) => [label(each), each.current]));
+  const metrics = bodies(spec.metrics).map((each) => [label(each), amount(current.get(label(each))), amount(each.target)]);
+  return {
+    facts: {
+      Target: [`${kind} `, link(kind, metadata.namespace, name)],
+      Replicas: `${status?.currentReplicas ?? 0} (min ${spec.minReplicas ?? 1}, max ${spec.maxReplicas})`,
+      'Last scaled': when(status?.lastScaleTime),
+    },
+    sections: [tableSection('Metrics', ['Metric', 'Current', 'Target'], metrics)],
+  };
+}
+
 /** @param {Fields[]} conditions */
 function jobState(conditions = []) {
   const isTrue = (/** @type {string} */ name) => conditions.some(({ type, status }) => type === name && status === 'True');

@@ -2,6 +2,7 @@
 
 import * as actions from '../actions.js';
 import { activeRelease, recordedRelease, releaseCard } from '../canary.js';
+import { cluster } from '../cluster.js';
 import { crashReport, findCrashes, isAboutExit } from '../crashes.js';
 import { h } from '../draw.js';
 import {
@@ -15,24 +16,38 @@ import {
   when,
 } from '../parts.js';
 import { plan } from '../plan.js';
-import { reportPath } from '../scope.js';
+import { commitsPath, reportPath, scope } from '../scope.js';
 import { get } from '../server.js';
 import { clock, parseObject, span } from '../text.js';
 
+/** A link that does not know the source of its commit names `main`. */
+async function findCommit(named, id) {
+  const others = named === 'main' ? (cluster.overview?.status.sources ?? []).map(({ name }) => name) : [];
+  let failure;
+  for (const source of new Set([named, ...others])) {
+    try {
+      const line = (await get(commitsPath(source))).find(({ commit: one }) => one.startsWith(id));
+      if (line) return { source, line };
+    } catch (error) {
+      failure ??= error;
+    }
+  }
+  const limit = scope.isRestricted ? ` You see only the commits that affect namespace ${scope.namespace}.` : '';
+  throw failure ?? new Error(`Commit ${id} was not found in source ${named}.${limit}`);
+}
+
 export const commit = {
   name: 'Commit',
-  async load({ parts: [source, id], data }) {
-    const lines = await get(reportPath('commits', { source }));
-    const line = lines.find(({ commit: one }) => one.startsWith(id));
-    if (!line) throw new Error(`Commit ${id} was not found in source ${source}.`);
+  async load({ parts: [named, id], data }) {
+    const { source, line } = await findCommit(data?.source ?? named, id);
     const [recorded, evidence] = await Promise.all([recordedRelease(source, line.commit), evidenceOf(line)]);
     // What a commit changed never changes.
     const known = data?.difference;
-    if (known && !known.error) return { line, recorded, evidence, difference: known };
-    const path = reportPath(`commits/${line.commit}/difference`, { source });
-    return { line, recorded, evidence, difference: await get(path).catch((error) => ({ error })) };
+    if (known && !known.error) return { source, line, recorded, evidence, difference: known };
+    const path = commitsPath(source, `/${line.commit}/difference`);
+    return { source, line, recorded, evidence, difference: await get(path).catch((error) => ({ error })) };
   },
-  draw({ data: { line, recorded, evidence, difference }, parts: [source] }) {
+  draw({ data: { source, line, recorded, evidence, difference } }) {
     const release = activeRelease(source, line.commit) ?? recorded;
     const warnings = (line.warnings ?? []).filter(({ message }) => message !== line.blockedRollback?.message);
     return [

@@ -1,8 +1,8 @@
 // What happened lately, the newest first.
 
 import { h } from '../draw.js';
-import { firstOf, objectLink, search, state, table, title, when } from '../parts.js';
-import { namespaceFilter, namespaceOf } from '../resources/filters.js';
+import { objectLink, search, state, table, title, when } from '../parts.js';
+import { namespaceFilter, namespaceOf, sortableTable } from '../resources/filters.js';
 import { reportPath } from '../scope.js';
 import { get } from '../server.js';
 import { matches, parseObject } from '../text.js';
@@ -20,27 +20,28 @@ export const events = {
       .reverse();
     return [
       title('Events', namespaceFilter(open, redraw), search('Search events', open, redraw)),
-      eventRows(firstOf(open, found), 'No recent events.'),
+      sortableTable(open, redraw, { ...LIST, rows: found, rowOf }),
     ];
   },
 };
 
+const LIST = {
+  caption: 'Events',
+  hidden: true,
+  columns: ['Object', 'Reason', ['Message', 'long'], ['Count', 'number'], ['Last seen', 'number']],
+  empty: 'No recent events.',
+};
+
+const rowOf = (event) => ({
+  key: `${event.object} ${event.reason} ${event.message}`,
+  cells: [
+    [h('span', { class: 'kind' }, event.object.split(' ')[0]), ' ', objectLink(event.object)],
+    state(event.type === 'Warning' ? 'bad' : 'idle', event.reason),
+    event.message,
+    event.count,
+    when(event.last),
+  ],
+});
+
 /** A table of events. */
-export function eventRows(list, empty) {
-  return table({
-    caption: 'Events',
-    hidden: true,
-    columns: ['Object', 'Reason', ['Message', 'long'], ['Count', 'number'], ['Last seen', 'number']],
-    empty,
-    rows: list.map((event) => ({
-      key: `${event.object} ${event.reason} ${event.message}`,
-      cells: [
-        [h('span', { class: 'kind' }, event.object.split(' ')[0]), ' ', objectLink(event.object)],
-        state(event.type === 'Warning' ? 'bad' : 'idle', event.reason),
-        event.message,
-        event.count,
-        when(event.last),
-      ],
-    })),
-  });
-}
+export const eventRows = (list, empty) => table({ ...LIST, empty, rows: list.map(rowOf) });

@@ -3,20 +3,25 @@
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
 import { nodeBars, nodeState, nodeTable } from '../node-table.js';
-import { hrefs, objectLink, section, state, table, title, tone } from '../parts.js';
+import { hrefs, objectLink, section, state, title, tone } from '../parts.js';
+import { sortableTable } from '../resources/filters.js';
 import { USAGE_COLUMNS, millicores, nodeUsage, podUsage, usageCells, usageKey } from '../resources/usage.js';
 import { get } from '../server.js';
 import { bytes, cores, count } from '../text.js';
 
 export const nodes = {
   name: 'Nodes',
-  draw: () => [title('Nodes'), nodeTable(cluster.overview.status.nodes, nodeUsage())],
+  draw: (open, redraw) => [
+    title('Nodes'),
+    nodeTable(cluster.overview.status.nodes, nodeUsage(), (list) => sortableTable(open, redraw, list)),
+  ],
 };
 
 export const node = {
   name: 'Node',
   load: ({ parts: [name] }) => get(`mainstay/v1/nodes/${encodeURIComponent(name)}`),
-  draw({ data }) {
+  draw(open, redraw) {
+    const { data } = open;
     const { allocatableCpuMilli: cpu, allocatableMemoryBytes: memory, allocatablePods: pods = 0 } = data;
     const free = [
       `${cores(Math.max(0, cpu - data.requestedCpuMilli))} cores`,
@@ -55,7 +60,7 @@ export const node = {
       section('Capacity', h('div', { class: 'amounts' }, bars), h('p', `Not requested: ${free.join(', ')}.`)),
       section(
         'Pods',
-        table({
+        sortableTable(open, redraw, {
           caption: 'Pods on this node',
           hidden: true,
           columns: [

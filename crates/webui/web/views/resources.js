@@ -1,10 +1,10 @@
 // The objects of any kind, with the columns of `kubectl get`.
 
 import { h } from '../draw.js';
-import { firstOf, objectLink, search, state, table, title, tone } from '../parts.js';
+import { objectLink, search, state, title, tone } from '../parts.js';
 import { findKind, kinds, objectPath } from '../resources/api.js';
 import { cached } from '../resources/cache.js';
-import { checkbox, namespaceFilter, namespaceOf } from '../resources/filters.js';
+import { checkbox, namespaceFilter, namespaceOf, sortableTable } from '../resources/filters.js';
 import { healthLines, keyOf } from '../resources/health.js';
 import { kindMenu, plural } from '../resources/menu.js';
 import { USAGE_COLUMNS, podUsage, usageCells, usageKey } from '../resources/usage.js';
@@ -54,7 +54,7 @@ export const resources = {
           search(`Search ${plural(data.kind)}`, open, redraw),
         ),
         error && h('p', { class: 'error', role: 'alert', key: 'error' }, error.message),
-        value ? listing(open, value) : !error && h('p', { class: 'empty' }, 'Loading…'),
+        value ? listing(open, value, redraw) : !error && h('p', { class: 'empty' }, 'Loading…'),
       ),
     ];
   },
@@ -80,8 +80,9 @@ async function loadTable(path) {
 /**
  * @param {Open} open
  * @param {Listing} loaded
+ * @param {() => void} redraw
  */
-function listing(open, { columns, rows, isCutOff }) {
+function listing(open, { columns, rows, isCutOff }, redraw) {
   const { kind } = open.data;
   const wanted = open.values.get('filter') ?? '';
   const shown = columns
@@ -112,12 +113,13 @@ function listing(open, { columns, rows, isCutOff }) {
     h(
       'div',
       { class: 'scrolls' },
-      table({
+      sortableTable(open, redraw, {
         caption: plural(kind),
         hidden: true,
         columns: ['Name', ...names.map((name) => [name, 'labelled']), ...(usage ? USAGE_COLUMNS : [])],
         empty: `No ${wanted ? 'matching ' : ''}${plural(kind)}.`,
-        rows: firstOf(open, found).map((/** @type {Row} */ row) => ({ key: usageKey(row.metadata), cells: cellsOf(row) })),
+        rows: found,
+        rowOf: (/** @type {Row} */ row) => ({ key: usageKey(row.metadata), cells: cellsOf(row) }),
       }),
     ),
   ];

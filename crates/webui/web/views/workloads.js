@@ -2,8 +2,8 @@
 
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
-import { commitLink, firstOf, objectLink, search, state, table, title, tone, worstFirst } from '../parts.js';
-import { namespaceFilter, namespaceOf } from '../resources/filters.js';
+import { commitLink, objectLink, search, state, title, tone, worstFirst } from '../parts.js';
+import { namespaceFilter, namespaceOf, sortableTable } from '../resources/filters.js';
 import { USAGE_COLUMNS, usageCells, usageKey, workloadUsage } from '../resources/usage.js';
 import { keepValue } from '../routes.js';
 import { count, matches } from '../text.js';
@@ -42,12 +42,13 @@ export const workloads = {
         search('Search workloads', open, redraw),
       ),
       h('p', { class: 'quiet', role: 'status' }, count(found.length, 'workload')),
-      table({
+      sortableTable(open, redraw, {
         caption: 'Workloads',
         hidden: true,
         columns: ['Name', 'Kind', ['Ready', 'number'], 'State', ['Reason', 'long'], ...USAGE_COLUMNS, 'Commit'],
         empty: onlyTroubles && !wanted ? 'Everything is healthy.' : 'No matching workloads.',
-        rows: firstOf(open, worstFirst(found)).map((line) => ({
+        rows: worstFirst(found),
+        rowOf: (line) => ({
           key: `${line.kind} ${line.namespace ?? ''}/${line.name}`,
           cells: [
             objectLink(line),
@@ -58,7 +59,7 @@ export const workloads = {
             ...usageCells(usage.get(`${line.kind} ${usageKey(line)}`)),
             line.commit ? commitLink(line.commit, line.source) : '',
           ],
-        })),
+        }),
       }),
     ];
   },
