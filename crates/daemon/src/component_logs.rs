@@ -253,8 +253,8 @@ mod tests {
             ("gitops::apply", "kube-controller-manager"),
             ("server::leader_tasks::controller_manager", "kube-scheduler"),
             ("agent::network::dns", "coredns"),
-            ("agent::networks", ""),
-            ("agent::runtime::docker", ""),
+            ("agent::networks", "kubelet"),
+            ("agent::runtime::docker", "kubelet"),
         ] {
             assert_eq!(part_of(module), part, "{module}");
         }

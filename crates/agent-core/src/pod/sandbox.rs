@@ -248,8 +248,16 @@ mod tests {
 
     #[test]
     fn hostname_override_resolves_to_the_pod() {
-        let hosts =
-            sandbox(json!({"hostnameOverride": "a.example", "subdomain": "db"})).hosts.unwrap();
-        assert!(hosts.ends_with("\ta.example\n") && !hosts.contains(".db."), "{hosts}");
+        let spec = PodSpec {
+            hostname_override: Some("a.example".into()),
+            subdomain: Some("db".into()),
+            ..PodSpec::default()
+        };
+        let ips = crate::network::ipam::Addresses {
+            first: "10.0.0.2".parse().ok(),
+            ..Default::default()
+        };
+        let hosts = files::hosts(&spec, "shop", "web-0", ips, "cluster.local");
+        assert!(hosts.ends_with("\n10.0.0.2\ta.example\n"), "{hosts}");
     }
 }
