@@ -142,7 +142,8 @@ fn prune(merged: Value, managers: &Managers, owned_before: &FieldSet, schema: Sc
         return merged;
     }
     let owned = managers.values().fold(FieldSet::default(), |all, one| all.union(&one.set));
-    let gone = owned_before.with_ways().difference(&owned.with_ways());
+    // Nobody owns the name, so `metadata` stays without any owned field.
+    let gone = owned_before.with_ways().difference(&owned.with_ways()).without_member("f:metadata");
     walk::without(&merged, &gone, schema).unwrap_or_else(|| json!({}))
 }
 

@@ -93,3 +93,21 @@ async fn resources_of_a_job_change_only_while_it_is_suspended() {
         assert_eq!(reply(&backend, "PUT", &format!("{path}/a"), job).await.0, code);
     }
 }
+
+#[tokio::test]
+async fn server_side_apply_can_remove_the_last_label() {
+    let (backend, path) = (demo(), format!("{MAPS}/a?fieldManager=test"));
+    for (object, code) in [(labelled("a", "web"), 201), (map("a", "x"), 200)] {
+        let response = ask(
+            &backend,
+            "PATCH",
+            &path,
+            "application/apply-patch+yaml",
+            "*/*",
+            object.to_string(),
+        )
+        .await;
+        assert_eq!(response.status(), code);
+        assert_eq!(body(response).await.contains("labels"), code == 201);
+    }
+}
