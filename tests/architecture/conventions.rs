@@ -31,8 +31,16 @@ const LISTED: &[(&str, &str)] = &[
     ("tests/kustomize/layouts", "tests/kustomize/mod.rs"),
 ];
 
-/// Files of `tests/` that people or the gate start directly.
-const STARTED: &[&str] = &["tests/run"];
+/// Files of `tests/` that people or the gate start directly, and what those read.
+const STARTED: &[&str] = &[
+    "tests/run",
+    "tests/page/benchmark.js",
+    "tests/javascript/vendor.js",
+    "tests/javascript/bundles/codemirror.mjs",
+    "tests/javascript/bundles/dagre.mjs",
+    "tests/javascript/bundles/diff.mjs",
+    "tests/javascript/bundles/yaml.mjs",
+];
 
 fn rust() -> Vec<File> {
     let ours = |f: &File| {

@@ -118,8 +118,8 @@ impl Front {
         Self { others: self.others.merge(routes), ..self }
     }
 
-    /// Like [`merge`](Self::merge), and also audits the requests, with the [`AuditAction`](crate::AuditAction)
-    /// attached to the response.
+    /// Like [`merge`](Self::merge), and also audits the requests, with the
+    /// [`AuditAction`](crate::AuditAction) attached to the response.
     pub fn merge_recorded(self, routes: Router) -> Self {
         let guarded = self.guarded.clone();
         let record = move |request: Request, next: Next| {

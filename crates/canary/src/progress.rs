@@ -95,7 +95,7 @@ impl Release {
         }
         let (by, reason) = match self.status.decisions.pop() {
             Some(last) => (last.by, last.reason),
-            None => (CLUSTER.to_owned(), "a later commit skipped the remaining steps".to_owned()),
+            None => (CLUSTER.to_owned(), "the commit is deployed without canary steps".to_owned()),
         };
         self.end(Phase::Promoted, &by, &reason, facts.now);
         self.keep_seconds = Some(facts.keep_seconds.max(DRAIN_SECONDS));

@@ -160,8 +160,8 @@ pub async fn post(
     self::request(Some(tls), address, request, limits).await
 }
 
-/// Sends a request as [`request()`] does, and returns the response as a stream. `connect` limits only the
-/// time for the connection, since a followed log never ends.
+/// Sends a request as [`request()`] does, and returns the response as a stream. `connect` limits
+/// only the time for the connection, since a followed log never ends.
 pub async fn open(
     tls: Option<Arc<ClientConfig>>,
     address: &str,

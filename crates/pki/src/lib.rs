@@ -1,7 +1,7 @@
 #![expect(clippy::disallowed_methods, reason = "I/O: reads and writes key files, reads the clock")]
 //! Identities: the cluster's CA, the certificates that it signs, the key that signs tokens, tokens
-//! that identity providers have signed, and mutual TLS between all components; also [`request()`], with
-//! which every component sends its requests.
+//! that identity providers have signed, and mutual TLS between all components; also [`request()`],
+//! with which every component sends its requests.
 //!
 //! In: names and key files. Out: certificates, rustls configurations, the [`Identity`] of a peer,
 //! and a peer's responses. Used by `server`, `agent` and `cli`. Not here: permissions and token

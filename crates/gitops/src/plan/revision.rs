@@ -53,6 +53,11 @@ impl SourceSync {
         self.plan_commit(new, mode).await
     }
 
+    /// Plans the commit that a write would make.
+    pub(crate) async fn plan_draft(&self, commit: CommitId) -> Result<PlanReport, Failure> {
+        self.plan_commit(commit, PlanMode::Drafted).await
+    }
+
     pub(crate) async fn plan_commit(
         &self,
         commit: CommitId,

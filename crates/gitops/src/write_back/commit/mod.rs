@@ -34,7 +34,7 @@ use self::{
     gather::{CommitDraft, WriteOutcome, gather, gather_until},
     queue::Answer,
 };
-use crate::{PlanMode, clock, error::Error, source::SourceSync, status::status_writer};
+use crate::{clock, error::Error, source::SourceSync, status::status_writer};
 
 pub(crate) use self::{
     deliver::LocalCommit,
@@ -165,7 +165,7 @@ impl SourceSync {
         });
         let (mut draft, commit) = draft.await.and_then(|draft| draft).map_err(unavailable)??;
         if let Some(commit) = commit.filter(|_| is_planned) {
-            let plan = self.plan_commit(commit.id, PlanMode::Drafted).await;
+            let plan = self.plan_draft(commit.id).await;
             draft.plan = Some(plan.map_err(|failure| CommitFailure::not_now(failure.message))?);
         }
         Ok(draft)
