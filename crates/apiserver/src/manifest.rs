@@ -51,10 +51,36 @@ async fn manifest(
     if !(query.files && report.can_read_files) {
         report.files.clear();
     }
+    // A base outside the source's directory may have objects of other teams.
+    if !authz::can_read_files(&view, &user, state::MAIN_SOURCE) {
+        let source = view.get::<kinds::GitSource>("", &report.source);
+        report
+            .files
+            .retain(|file, _| source.is_some_and(|source| is_below(file, &source.spec.path)));
+    }
     // Commit messages may be about other teams.
     if !authz::can_see_source(&view, &user, &report.source) {
         report.commits.clear();
         report.fields.values_mut().for_each(|field| (field.commit, field.url) = (None, None));
     }
     Ok(Json(report))
+}
+
+fn is_below(file: &str, directory: &str) -> bool {
+    let mut steps = file.split('/');
+    directory
+        .split('/')
+        .filter(|step| !matches!(*step, "" | "."))
+        .all(|step| steps.next() == Some(step))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_below;
+
+    #[test]
+    fn shared_bases_are_outside_the_directory_of_a_source() {
+        assert!(is_below("teams/a/web.yaml", "./teams/a/") && is_below("web.yaml", ""));
+        assert!(!is_below("teams/ab/web.yaml", "teams/a") && !is_below("base/web.yaml", "teams/a"));
+    }
 }

@@ -415,9 +415,10 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
         let node = lasts.and_then(|p| p.spec.as_ref()?.node_name.as_deref());
         subjects.extend(node.map(|name| Subject::Node(NodeName::new(name))));
         let root = root(view, object);
-        if *root == *key && (has_file(view, object) || had_file(object)) {
+        if has_file(view, object) || had_file(object) {
             subjects.insert(Subject::Object(key.clone()));
-        } else if *root != *key {
+        }
+        if *root != *key {
             subjects.insert(Subject::Object(root.clone()));
         }
     }
@@ -486,7 +487,10 @@ pub(super) fn has_file(view: &View, object: &Object) -> bool {
 /// Whether an object had a file: an object that Git owned keeps the commit's annotation when Git no
 /// longer owns it.
 fn had_file(object: &Object) -> bool {
-    object.annotation("mainstay.io/commit").is_some() && object.controller_uid().is_none()
+    // A StatefulSet may control a PVC from Git.
+    let is_claim = object.key().kind.kind == "PersistentVolumeClaim";
+    object.annotation("mainstay.io/commit").is_some()
+        && (is_claim || object.controller_uid().is_none())
 }
 
 /// The state of one object, as its file shows it. Contains none of the object's data, and therefore

@@ -35,7 +35,7 @@ impl State {
 impl View {
     /// The View as a snapshot, without the requests that the log remembers.
     pub fn to_snapshot(&self) -> Vec<u8> {
-        State::trial(self).to_snapshot()
+        State { view: self.clone(), ..State::default() }.to_snapshot()
     }
 }
 
