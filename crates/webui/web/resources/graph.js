@@ -45,7 +45,7 @@ async function load(namespace) {
 }
 
 /**
- * Loads the related objects by itself.
+ * Fetches the related objects.
  * @param {KubeObject} object
  */
 export function graph(object) {
