@@ -63,9 +63,15 @@ export function parseObject(text) {
     : { kind, namespace: first, name: second };
 }
 
-/** A finished rollout is `Complete` in reports, but that word means a Job that has exited. */
-export const stateWord = (kind, text) =>
-  /^(Deployment|\w+Set|ReplicationController)$/.test(kind) ? text.replace(/\bComplete\b/, 'Available') : text;
+/**
+ * A state of a report in Kubernetes' terms, where only a Job is `Complete` and only workloads have replicas.
+ * The reports keep their values, because scripts read them.
+ */
+export function stateWord(kind, text) {
+  if (/^(Deployment|\w+Set|ReplicationController)$/.test(kind)) return text.replace(/\bComplete\b/, 'Available');
+  if (!/^[A-Z]/.test(kind)) return text;
+  return text.replace(/^(1\/1 )?Stored\b/, 'Applied').replace(/^(1\/1 )?Answers\b/, 'Ready');
+}
 
 /** Whether every word of a search is in one of the texts. */
 export function matches(search, ...texts) {
