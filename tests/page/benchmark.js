@@ -15,6 +15,8 @@ const WORKLOADS = 1000;
 const NAMESPACES = 20;
 const SAMPLES = 11;
 const START_MS_MAX = 30_000;
+/** Chromium draws the toolbar of a new window with about as much CPU time as the page needs. */
+const NEW_WINDOW_MS = 2000;
 
 /** @param {number} index */
 const namespace = (index) => `apiVersion: v1\nkind: Namespace\nmetadata: {name: team-${index}}\n`;
@@ -79,6 +81,7 @@ async function measure(address) {
       // Each page has its own empty cache.
       const cold = await browser.newPage({ storageState });
       await cold.addInitScript(observe);
+      await cold.waitForTimeout(NEW_WINDOW_MS);
       await cold.goto(home);
       samples.push(await cold.evaluate(() => window.sample));
       await cold.getByText('1,000 of 1,000 workloads').waitFor();

@@ -35,6 +35,8 @@ let connection = null;
 let wanted = 0;
 let seen = -1;
 let asking = false;
+/** The first overview is requested while the other modules load: index.html runs this one early. */
+let prefetched = get(reportPath('overview')).catch(() => null);
 
 /** Follows the cluster, and calls `listener` after each change. */
 export function follow(listener) {
@@ -118,7 +120,8 @@ async function refresh() {
   do {
     let pause = PAUSE_MS;
     try {
-      const overview = await get(reportPath('overview'));
+      const overview = (await prefetched) ?? (await get(reportPath('overview')));
+      prefetched = null;
       updateScope(overview);
       for (const line of overview.workloads) line.state = stateWord(line.kind, line.state);
       seen = overview.status.revision;

@@ -267,5 +267,6 @@ follow(async () => {
   whoami();
   await show();
   performance.mark('first view');
-  setTimeout(loadOthers);
+  // After the first paint, with which these requests would compete.
+  requestAnimationFrame(() => setTimeout(loadOthers));
 });
