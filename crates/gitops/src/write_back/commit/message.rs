@@ -83,7 +83,11 @@ pub(super) fn message(lines: &[Line], leaves_nothing: bool) -> Message {
     let (subject, body) = (subject(lines), texts.join("\n"));
     let is_whole = subject.chars().count() <= SUBJECT_CHARS_MAX;
     let body = if is_whole && lines.len() < 2 { String::new() } else { body };
-    let subject = if is_whole { subject } else { cut(&subject) };
+    let subject = match lines {
+        _ if is_whole => subject,
+        [_] => cut_path(&subject).unwrap_or_else(|| cut(&subject)),
+        _ => cut(&subject),
+    };
     Message { subject, body, trailers }
 }
 
@@ -107,6 +111,15 @@ fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+/// Shortens the path of a single field at its start, because its end says what has changed.
+fn cut_path(text: &str) -> Option<String> {
+    let (object, path) = text.split_once(": ").filter(|(_, path)| !path.contains(", "))?;
+    let ends = path.match_indices('.').map(|(at, _)| &path[at + 1..]);
+    ends.filter(|end| end.matches('[').count() == end.matches(']').count())
+        .map(|end| format!("{object}: …{end}"))
+        .find(|subject| subject.chars().count() <= SUBJECT_CHARS_MAX)
+}
+
 fn cut(text: &str) -> String {
     let short: String = text.chars().take(SUBJECT_CHARS_MAX - 1).collect();
     format!("{short}…")
@@ -121,4 +134,21 @@ pub(crate) fn author(user: &str, at: Timestamp) -> Person {
     let email: String = name.chars().map(word).collect();
     let email = if email.contains('@') { email } else { format!("{email}@mainstay") };
     Person { name, email, at }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_subject_keeps_the_end_of_the_changed_field() {
+        let object = "Change Deployment payments/checkout-api";
+        let subject = |path: &str| cut_path(&format!("{object}: spec.template.{path}"));
+        assert_eq!(
+            subject("spec.containers[checkout].image"),
+            Some(format!("{object}: …containers[checkout].image"))
+        );
+        assert_eq!(subject("metadata.annotations[config.example.org/checksum]"), None);
+        assert_eq!(subject("spec.containers[checkout].image, spec.replicas"), None);
+    }
 }
