@@ -24,7 +24,10 @@ impl SourceSync {
             return Ok(None);
         };
         let (cache, web) = (self.render_cache.clone(), WebAddress::of(&self.mirror.remote().url));
+        let permit = self.blame_permits.clone().acquire_owned().await;
         let read = move |repository: &mut SourceRepository| {
+            // This thread holds the permit, because it keeps running if the client disconnects.
+            let _permit = permit;
             repository.with_edit_base(Some(&head), |base| {
                 // A follower has rendered nothing before.
                 cache

@@ -25,6 +25,10 @@ use crate::{
 /// Seconds for one fetch from the remote, from connecting to the last byte, by default.
 const FETCH_SECONDS: u64 = 120;
 
+/// Maximum number of concurrent blames of a source. Anyone who may read an object can start one,
+/// and it can keep a core busy for seconds.
+const BLAMES_MAX: usize = 1;
+
 /// Syncs one source: each step of the pipeline adds its methods to this type.
 pub struct SourceSync {
     pub(crate) store: Store,
@@ -46,6 +50,8 @@ pub struct SourceSync {
     pub(crate) fetch_time: Duration,
     /// The last commit that was read.
     pub(crate) render_cache: Arc<Mutex<Option<RenderedCommit>>>,
+    /// Limits how many manifests are blamed at once, for the source and its units together.
+    pub(crate) blame_permits: Arc<tokio::sync::Semaphore>,
     nudge: Arc<Notify>,
     /// The lock for making, reading and proposing a new commit. Without it, the entries of two
     /// commits could alternate in the Raft log, and State would reject both.
@@ -85,6 +91,7 @@ impl SourceSync {
             return_seconds,
             fetch_time: Duration::from_secs(FETCH_SECONDS),
             render_cache,
+            blame_permits: Arc::new(tokio::sync::Semaphore::new(BLAMES_MAX)),
             nudge,
             commit_lock,
             drift,
@@ -106,6 +113,7 @@ impl SourceSync {
             unit_signature: Some(unit_signature),
             keyring: self.keyring.clone(),
             charts: self.charts.clone(),
+            blame_permits: self.blame_permits.clone(),
             ..unit
         }
     }
