@@ -3,8 +3,11 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use k8s_openapi::api::core::v1::{Node, Service};
-use model::{CommitName, Key, NodeName, Object, Timestamp};
+use k8s_openapi::api::{
+    core::v1::{Node, Service},
+    networking::v1::ServiceCIDR,
+};
+use model::{Cidr, CommitName, Key, NodeName, Object, Timestamp};
 use serde_json::{Value, json};
 use state::{ClusterConfig, Command, DesiredObject, Expect, Op, Part, View};
 
@@ -110,12 +113,16 @@ impl PreviousCluster {
     }
 
     /// Gives Services without a fixed address or node port their earlier ones, if these are in this
-    /// cluster's ranges.
+    /// cluster's ranges or in those of a ServiceCIDR in `wanted`.
     pub fn give(&self, wanted: &mut [DesiredObject], config: &ClusterConfig) {
+        let added = wanted
+            .iter()
+            .filter_map(|desired| config.ranges_of(desired.object.view::<ServiceCIDR>()?));
+        let ranges = Vec::from_iter(config.service_ranges().chain(added.flatten()));
         for desired in wanted {
             let Some(address) = self.services.get(desired.object.key()) else { continue };
             let mut value = desired.object.value();
-            address.give(&mut value, config);
+            address.give(&mut value, config, &ranges);
             // This cannot fail: a valid object only got an address and node ports.
             if let Ok(object) = Object::from_value(&value) {
                 desired.object = object;
@@ -136,12 +143,12 @@ fn node_object(view: &View, name: &NodeName, range: &str) -> Value {
 }
 
 impl Address {
-    fn give(&self, value: &mut Value, config: &ClusterConfig) {
+    fn give(&self, value: &mut Value, config: &ClusterConfig, ranges: &[Cidr<IpAddr>]) {
         let kind = value["spec"]["type"].as_str().unwrap_or("ClusterIP").to_owned();
         if kind == "ExternalName" {
             return;
         }
-        let ip = self.cluster_ip.filter(|ip| config.is_service_address(*ip));
+        let ip = self.cluster_ip.filter(|ip| ranges.iter().any(|range| range.contains(*ip)));
         if let (None, Some(ip)) = (value["spec"]["clusterIP"].as_str(), ip) {
             value["spec"]["clusterIP"] = ip.to_string().into();
         }

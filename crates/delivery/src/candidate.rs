@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::{
-    api::core::v1::Service,
+    api::{core::v1::Service, networking::v1::ServiceCIDR},
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
 use kinds::{
@@ -190,10 +190,12 @@ pub fn is_done(view: &View, desired: &DesiredObject) -> bool {
 }
 
 /// The order in which State applies the objects of a commit: CRDs before their custom resources,
-/// and Services with a fixed address or node port before Services that have one allocated.
+/// ServiceCIDRs before Services, and Services with a fixed address or node port before Services
+/// that have one allocated.
 pub(crate) fn rank(object: &Object) -> u8 {
     let Some(service) = object.read::<Service>() else {
-        return u8::from(!object.key().is::<CustomResourceDefinition>());
+        let key = object.key();
+        return u8::from(!key.is::<CustomResourceDefinition>() && !key.is::<ServiceCIDR>());
     };
     let spec = service.spec.as_ref();
     let has_ports =

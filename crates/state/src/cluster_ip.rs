@@ -86,15 +86,16 @@ impl View {
         self.config()
             .into_iter()
             .flat_map(ClusterConfig::service_ranges)
-            .chain(added.filter_map(|(_, one)| self.ranges_of(one)).flatten())
+            .chain(added.filter_map(|(_, one)| self.config()?.ranges_of(one)).flatten())
     }
+}
 
+impl ClusterConfig {
     /// The ranges of a ServiceCIDR; `None` if one overlaps the pod network.
     pub fn ranges_of(&self, added: &ServiceCIDR) -> Option<Vec<Cidr<IpAddr>>> {
-        let config = self.config()?;
         let pods: [Option<Cidr<IpAddr>>; 2] = [
-            Some(Cidr::around(config.pod_base, config.pod_prefix).into()),
-            config.ipv6.map(|ipv6| ipv6.pods.into()),
+            Some(Cidr::around(self.pod_base, self.pod_prefix).into()),
+            self.ipv6.map(|ipv6| ipv6.pods.into()),
         ];
         let ranges =
             added.spec.as_ref()?.cidrs.iter().flatten().filter_map(|text| text.parse().ok());

@@ -79,11 +79,6 @@ impl ClusterConfig {
         [four.into()].into_iter().chain(self.ipv6.map(|ipv6| ipv6.services.into()))
     }
 
-    /// Whether an address is in a range of ClusterIPs.
-    pub fn is_service_address(&self, address: IpAddr) -> bool {
-        self.service_ranges().any(|range| range.contains(address))
-    }
-
     /// Whether a port is in the range of node ports.
     pub fn is_node_port(&self, port: u16) -> bool {
         (self.node_port_min..=self.node_port_max).contains(&port)

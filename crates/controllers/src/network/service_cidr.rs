@@ -49,7 +49,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
         None if object.is_terminating() => {
             ("False", "Terminating", "the range is being deleted".to_owned())
         }
-        None if view.ranges_of(cidr).is_none() => (
+        None if view.config().and_then(|config| config.ranges_of(cidr)).is_none() => (
             "False",
             "Overlap",
             "the range overlaps network.podCidr: choose another one".to_owned(),
@@ -90,7 +90,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
 
 /// A Service with an address that only this terminating ServiceCIDR covers.
 fn dependent<'a>(view: &'a View, cidr: &ServiceCIDR) -> Option<&'a Key> {
-    let (own, others) = (view.ranges_of(cidr)?, Vec::from_iter(view.service_ranges()));
+    let (own, others) = (view.config()?.ranges_of(cidr)?, Vec::from_iter(view.service_ranges()));
     view.list::<Service>(None).find_map(|(object, service)| {
         let mut ips =
             service.spec.as_ref()?.cluster_ips.iter().flatten().filter_map(|ip| ip.parse().ok());

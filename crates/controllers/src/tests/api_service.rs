@@ -5,7 +5,8 @@ use k8s_openapi::api::{
     networking::v1::ServiceCIDR,
 };
 
-use super::world::World;
+use super::{guest, world::World};
+use crate::recall::PreviousCluster;
 
 fn check(world: &World, expect: Expect) {
     let view = world.view();
@@ -113,4 +114,19 @@ fn service_cidr_is_deleted_after_its_last_service() {
     assert_eq!(reason(&mut world).unwrap(), "Terminating");
     world.delete::<Service>("default", "a");
     assert_eq!(reason(&mut world), None);
+}
+
+#[test]
+fn rebuild_restores_addresses_from_a_service_cidr_of_the_same_commit() {
+    let manifests = "apiVersion: v1\nkind: Service\nmetadata: {name: a, namespace: default}\n\
+        spec: {type: NodePort, ports: [{port: 80}]}\n---\n\
+        apiVersion: networking.k8s.io/v1\nkind: ServiceCIDR\nmetadata: {name: more}\n\
+        spec: {cidrs: [203.0.113.0/24]}\n";
+    let (mut world, mut previous) = (World::new(), PreviousCluster::default());
+    previous.put_service("default", "a", "203.0.113.40", &["80:30080/TCP".to_owned()]);
+    let mut commit = guest::candidate(&world, state::MAIN_SOURCE, 'a', &[("a.yaml", manifests)]);
+    previous.give(&mut commit.wanted, world.view().config().unwrap());
+    guest::take(&mut world, &commit);
+    let spec = world.get::<Service>("a").spec.clone().unwrap();
+    assert_eq!(spec.cluster_ip.unwrap(), "203.0.113.40");
 }
