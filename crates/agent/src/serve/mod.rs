@@ -243,3 +243,17 @@ impl LogQuery {
         LogOptions { follow: self.follow, tail: self.tail_lines, previous: self.previous, filter }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn running_pods_are_those_with_a_running_container() {
+        let pod =
+            |list: &str, state: &str| json!({ "status": { list: [{ "state": { state: {} } }] } });
+        assert!(is_running(&pod("containerStatuses", "running")));
+        assert!(is_running(&pod("initContainerStatuses", "running")));
+        assert!(!is_running(&pod("containerStatuses", "waiting")));
+    }
+}

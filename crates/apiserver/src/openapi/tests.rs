@@ -361,3 +361,11 @@ fn crd_schemas_describe_standard_object_fields_as_kubernetes_does() {
         assert_eq!(plum["description"], "A plum.");
     }
 }
+
+/// Go's OpenAPI types omit an empty list, so a document with one would not round-trip.
+#[tokio::test]
+async fn v3_operations_have_no_empty_parameter_list() {
+    let document = body(ask(&server(), "/openapi/v3/apis/apps/v1", &[]).await).await.to_string();
+    assert!(document.contains(r#""parameters":[{"#));
+    assert!(!document.contains(r#""parameters":[]"#));
+}

@@ -77,3 +77,21 @@ fn resource_quota_usage_is_recalculated_when_objects_change() {
         jobs: pods 0 of 1"#]],
     );
 }
+
+#[test]
+fn pvc_counts_for_both_volume_attributes_classes_while_it_changes() {
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": { "name": "data", "namespace": "default" },
+        "spec": { "volumeAttributesClassName": "gold" },
+        "status": { "currentVolumeAttributesClassName": "silver" },
+    });
+    let object = model::Object::from_value(&claim).unwrap();
+    let is_counted = |class: &str| {
+        let scope =
+            json!({ "scopeName": "VolumeAttributesClass", "operator": "In", "values": [class] });
+        let quota = json!({ "scopeSelector": { "matchExpressions": [scope] } });
+        kinds::usage::in_scope(&serde_json::from_value(quota).unwrap(), &object, &claim)
+    };
+    assert_eq!(["gold", "silver", "bronze"].map(is_counted), [true, true, false]);
+}

@@ -144,3 +144,23 @@ fn extended_resources_are_allocated_and_survive_node_reports() {
     world.settle();
     assert_eq!(node_of(&world, "two"), None);
 }
+
+#[test]
+fn pod_scheduled_condition_has_the_observed_generation() {
+    let mut world = World::new();
+    let observed = |world: &mut World| {
+        world.settle();
+        controller_core::pods::condition(world.get::<Pod>("one"), "PodScheduled")?
+            .observed_generation
+    };
+    world.node("small", "1", "4Gi");
+    world.put(pod("one", "2", json!({})));
+    assert_eq!(observed(&mut world), Some(1));
+    world.edit::<Pod>("one", |pod| pod["spec"]["containers"][0]["image"] = "d".into());
+    assert_eq!(observed(&mut world), Some(2));
+    world.node("large", "4", "4Gi");
+    world.settle();
+    let status = serde_json::from_value(json!({ "observedGeneration": 2 })).unwrap();
+    world.observe(&model::Key::of::<Pod>("default", "one"), status, false);
+    assert_eq!(observed(&mut world), Some(2));
+}

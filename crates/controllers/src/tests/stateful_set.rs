@@ -315,6 +315,29 @@ fn pvc_retention_policy_deletes_pvcs_on_scale_down_and_deletion() {
     assert_eq!(claims(&world), Vec::<String>::new());
 }
 
+#[test]
+fn pvc_retention_policy_leaves_the_pvc_of_another_controller_alone() {
+    let mut world = world();
+    world.put(with_claims(2, json!({})));
+    world.put(json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": { "name": "operator", "namespace": "default" },
+    }));
+    roll(&mut world);
+    let operator = model::Key::parse("ConfigMap/default/operator").unwrap();
+    let operator = controller_core::batch::controlled_by(world.view().object(&operator).unwrap());
+    world.edit::<PersistentVolumeClaim>("data-db-1", |claim| {
+        claim["metadata"]["ownerReferences"] = json!([operator]);
+    });
+    world.put(with_claims(2, json!({ "whenDeleted": "Delete" })));
+    roll(&mut world);
+    for (claim, controller) in [("data-db-0", "db"), ("data-db-1", "operator")] {
+        let owners = &world.get::<PersistentVolumeClaim>(claim).metadata.owner_references;
+        let owners = owners.iter().flatten().map(|owner| (owner.name.as_str(), owner.controller));
+        assert_eq!(Vec::from_iter(owners), [(controller, Some(true))]);
+    }
+}
+
 fn autoscaler(replicas_max: i32) -> Value {
     json!({
         "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
