@@ -54,7 +54,7 @@ fn locate(
 ) -> Option<ManifestReport> {
     let (live, kinds) = (base.view.object(key)?, repository.kinds);
     let found = now.manifests.with_custom(kinds, &mut Default::default()).object(key)?;
-    let desired = redacted(live, edit::as_written(kinds, &found.object));
+    let desired = redacted(live, edit::as_in_file(repository, now, &found.object));
     let synced = kinds.adopt(live, &found.object).unwrap_or(found.object);
     let mut comparable =
         Comparable { desired: redacted(live, synced.value()), live: redacted(live, live.value()) };

@@ -39,7 +39,7 @@ pub use self::{
     lean::as_written,
     lists::{KUSTOMIZATION_NAMES, new_file, with_resource},
     proof::{Rewritten, with_file},
-    provenance::provenance,
+    provenance::{as_in_file, provenance},
     repository::Repository,
     tree::Changes,
 };

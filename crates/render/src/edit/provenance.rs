@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use model::Key;
+use model::{Key, Object};
 use serde_json::Value;
 
 use super::{
@@ -22,6 +22,12 @@ const FIELDS_MAX: usize = 5000;
 
 /// The fields that identify an item of a list, by precedence.
 const MERGE_KEYS: [&str; 4] = ["mountPath", "containerPort", "port", "name"];
+
+/// A rendered object without default values, except those that its own file spells out.
+pub fn as_in_file(repository: &Repository<'_>, now: &Rewritten, object: &Object) -> Value {
+    let own = Site::of(repository, now, object.key()).and_then(|site| own_document(&site));
+    super::lean::of(repository.kinds, own.as_ref().map(|own| &own.value), &object.value())
+}
 
 /// The file and the line of each scalar of `manifest`, by JSON pointer.
 pub fn provenance(

@@ -3,7 +3,7 @@
 use expect_test::expect;
 
 use super::Files;
-use crate::edit::{as_written, provenance};
+use crate::edit::{as_in_file, provenance};
 
 const WEB: &str = "apiVersion: apps/v1
 kind: Deployment
@@ -59,7 +59,7 @@ configMapGenerator:
 fn traced(files: &Files, key: &str) -> String {
     let object = files.object(key).unwrap().object;
     let found = files.with_repository(|repository, now| {
-        provenance(repository, now, object.key(), &as_written(repository.kinds, &object))
+        provenance(repository, now, object.key(), &as_in_file(repository, now, &object))
     });
     String::from_iter(found.iter().map(|(pointer, (file, line))| {
         let text = files.0[file].lines().nth(*line as usize - 1).unwrap().trim();
@@ -119,4 +119,11 @@ fn fields_are_found_in_a_list_of_a_later_document() {
         /metadata/namespace all.yaml:23 metadata: {name: key}
     "#]]
     .assert_eq(&traced(&files, "Secret/default/key"));
+}
+
+#[test]
+fn default_value_is_traced_if_the_file_has_it() {
+    let files = Files::of(&[("web.yaml", &WEB.replace("replicas: 2", "replicas: 1"))]);
+    let lines = traced(&files, "Deployment.apps/default/web");
+    assert!(lines.contains("/spec/replicas web.yaml:5") && !lines.contains("strategy"), "{lines}");
 }
