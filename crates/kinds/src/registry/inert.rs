@@ -65,13 +65,13 @@ pub const IGNORED_POD_FIELDS: &[IgnoredField] = &[
         &["configMap", "secret", "downwardAPI", "projected"],
         "defaultUser",
         "",
-        "the files do not get this owner; use fsGroup",
+        "the files do not get this owner (fsGroup sets their group)",
     ),
     ignored(
         &["items", "serviceAccountToken", "clusterTrustBundle", "podCertificate"],
         "user",
         "",
-        "the file does not get this owner; use fsGroup",
+        "the file does not get this owner (fsGroup sets its group)",
     ),
 ];
 
@@ -119,12 +119,26 @@ pub(crate) fn warn(info: &KindInfo, value: &Value, check: &mut Check) {
             pod(&value["spec"]["template"]["spec"], "spec.template.spec", check);
         }
         "CronJob" => {
-            find(&value["spec"], "jobTemplate.spec.scheduling", "spec".to_owned(), check);
+            find(
+                &value["spec"],
+                "jobTemplate.spec.scheduling",
+                "spec".to_owned(),
+                "its Jobs are rejected",
+                check,
+            );
             let spec = &value["spec"]["jobTemplate"]["spec"]["template"]["spec"];
             pod(spec, "spec.jobTemplate.spec.template.spec", check);
         }
         "Ingress" => {
-            INGRESS.iter().for_each(|path| find(&value["spec"], path, "spec".to_owned(), check));
+            INGRESS.iter().for_each(|path| {
+                find(
+                    &value["spec"],
+                    path,
+                    "spec".to_owned(),
+                    "only Service backends get requests",
+                    check,
+                )
+            });
         }
         _ => {}
     }
@@ -179,7 +193,9 @@ fn pod(spec: &Value, at: &str, check: &mut Check) {
 
 /// Warns about a PVC that requests data from a snapshot, another PVC or a volume populator.
 fn claim(spec: &Value, at: &str, check: &mut Check) {
-    CLAIM_SETTINGS.iter().for_each(|path| find(spec, path, at.to_owned(), check));
+    CLAIM_SETTINGS
+        .iter()
+        .for_each(|path| find(spec, path, at.to_owned(), "the volume is unaffected", check));
     let source = CLAIM.into_iter().find(|field| spec[*field].is_object());
     if let Some(field) = source {
         let text = format!(
@@ -191,7 +207,7 @@ fn claim(spec: &Value, at: &str, check: &mut Check) {
 }
 
 /// Follows `path` from `here`, and warns of the value at its end.
-fn find(here: &Value, path: &str, at: String, check: &mut Check) {
+fn find(here: &Value, path: &str, at: String, effect: &str, check: &mut Check) {
     let (step, rest) = path.split_once('.').map_or((path, None), |(s, r)| (s, Some(r)));
     let (name, each) = step.strip_suffix("[]").map_or((step, false), |name| (name, true));
     let Some(next) = here.get(name) else { return };
@@ -199,14 +215,14 @@ fn find(here: &Value, path: &str, at: String, check: &mut Check) {
     match (each, rest) {
         (true, Some(rest)) => {
             for (i, item) in next.as_array().into_iter().flatten().enumerate() {
-                find(item, rest, format!("{at}[{i}]"), check);
+                find(item, rest, format!("{at}[{i}]"), effect, check);
             }
         }
-        (_, Some(rest)) => find(next, rest, at, check),
+        (_, Some(rest)) => find(next, rest, at, effect, check),
         (_, None) => {
             let empty = next.as_object().is_some_and(serde_json::Map::is_empty);
             if !empty {
-                check.warn(at, TEXT);
+                check.warn(at, format!("{effect}: {TEXT}"));
             }
         }
     }
