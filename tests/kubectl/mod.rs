@@ -33,6 +33,7 @@ mod sealed;
 mod secrets;
 mod servers;
 mod serverside;
+mod service_cidrs;
 mod settings;
 mod shared;
 mod silent_changes;

@@ -158,6 +158,7 @@ pub fn candidate(
     let mut warnings = manifests.warnings();
     warnings.extend(pruning.warnings);
     warnings.extend(settings.warnings);
+    warnings.extend(crate::service_cidr::deleted_in_use(view, &wanted, &deletes));
     if per_commit.approved.is_some() && problems.iter().any(approval::is_deletion) {
         let message = format!("{} covers only the deletions of its own commit", render::TRAILER);
         warnings.push(Problem { message, ..Problem::default() });

@@ -43,6 +43,7 @@ pub mod repository;
 pub mod rollback;
 pub mod rollout;
 mod rollout_status;
+mod service_cidr;
 pub mod side_effects;
 pub mod signatures;
 mod source_account;

@@ -122,7 +122,7 @@ impl EmptyCluster {
         let mut network = NetworkConfig::default();
         network.node_ports = options.node_ports.unwrap_or(network.node_ports);
         let config = network.cluster("vet").map_err(anyhow::Error::msg)?;
-        let mut empty = Self { state: State::default(), now, entries: 0 };
+        let mut empty = Self { state: State::trial(&View::default()), now, entries: 0 };
         let namespace = |name: &String| {
             let value = serde_json::json!({
                 "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name }

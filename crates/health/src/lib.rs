@@ -22,7 +22,7 @@ use k8s_openapi::api::{
     autoscaling::v2::HorizontalPodAutoscaler,
     batch::v1::CronJob,
     core::v1::{Namespace, Node, PersistentVolumeClaim, Pod, Service},
-    networking::v1::Ingress,
+    networking::v1::{Ingress, ServiceCIDR},
 };
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use model::Object;
@@ -81,6 +81,8 @@ pub fn of_status(object: &Object) -> Health {
         of_claim(claim)
     } else if let Some(api) = object.view::<APIService>().filter(|_| !object.is_terminating()) {
         of_api_service(api)
+    } else if let Some(fault) = object.view::<ServiceCIDR>().and_then(network::unusable_range) {
+        fault
     } else if object.is_terminating() {
         Health::new(0, 1, "Terminating", "")
     } else {

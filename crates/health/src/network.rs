@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::{
     core::v1::{Service, ServicePort, ServiceSpec},
     discovery::v1::EndpointSlice,
-    networking::v1::{Ingress, IngressServiceBackend},
+    networking::v1::{Ingress, IngressServiceBackend, ServiceCIDR},
 };
 use kinds::TlsFault;
 use model::{Key, Object};
@@ -17,6 +17,13 @@ use crate::value::Health;
 const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
 const NO_ENDPOINTS: &str = "NoEndpoints";
+
+/// Why no addresses are allocated from a ServiceCIDR, if that is so.
+pub(crate) fn unusable_range(cidr: &ServiceCIDR) -> Option<Health> {
+    let conditions = cidr.status.as_ref()?.conditions.as_ref()?;
+    let ready = conditions.iter().find(|c| c.type_ == "Ready" && c.status == "False")?;
+    Some(Health::fault(&ready.reason, &ready.message))
+}
 
 /// A Service is healthy by its own status unless it waits for an address.
 pub(crate) fn of_service(service: &Service) -> Health {

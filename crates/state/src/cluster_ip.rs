@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use k8s_openapi::api::networking::v1::ServiceCIDR;
+use k8s_openapi::api::{core::v1::Service, networking::v1::ServiceCIDR};
 use kinds::ip_family;
 use model::{Address, Cidr, Key, fnv1a};
 use serde_json::{Value, json};
@@ -88,6 +88,21 @@ impl View {
             .flat_map(ClusterConfig::service_ranges)
             .chain(added.filter_map(|(_, one)| self.config()?.ranges_of(one)).flatten())
     }
+
+    /// The Services with a ClusterIP in a ServiceCIDR, and in none of the `other` ranges.
+    pub fn services_depending_on<'a>(
+        &'a self,
+        cidr: &ServiceCIDR,
+        other: &[Cidr<IpAddr>],
+    ) -> Vec<&'a Key> {
+        let own = self.config().and_then(|config| config.ranges_of(cidr)).unwrap_or_default();
+        let covers = |ranges: &[Cidr<IpAddr>], ip| ranges.iter().any(|range| range.contains(ip));
+        self.addresses
+            .iter()
+            .filter(|(ip, key)| key.is::<Service>() && covers(&own, **ip) && !covers(other, **ip))
+            .map(|(_, key)| key)
+            .collect()
+    }
 }
 
 impl ClusterConfig {
@@ -152,8 +167,9 @@ fn fixed(
         return Err(refuse("spec.clusterIPs", why));
     }
     if !is_allowed(address) {
-        let why =
-            format!("provided IP is not in the valid range. The range of valid IPs is {range}");
+        let why = format!(
+            "provided IP is not in the valid range. The range of valid IPs is {range}, or that of a ready ServiceCIDR"
+        );
         return Err(refuse("spec.clusterIPs", why));
     }
     Ok(address)
@@ -168,5 +184,9 @@ fn free(view: &View, range: Cidr<IpAddr>, key: &Key) -> Result<IpAddr, Refusal> 
     (0..usable)
         .map(|i| base.with_number(base.to_number() + u128::from(RESERVED + (start + i) % usable)))
         .find(|address| view.holder_of_address(*address).is_none())
-        .ok_or_else(|| Refusal::Exhausted(format!("{key}: no free ClusterIP is available")))
+        .ok_or_else(|| {
+            Refusal::Exhausted(format!(
+                "{key}: no free ClusterIP is available in {range}: add a ServiceCIDR"
+            ))
+        })
 }

@@ -29,7 +29,10 @@ fn all(view: &View) -> BTreeSet<Key> {
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
-    if change.key.is::<ServiceCIDR>() || change.key.is::<Service>() {
+    if change.key.is::<ServiceCIDR>()
+        || change.key.is::<Service>()
+        || change.key.is::<kinds::Commit>()
+    {
         all(view)
     } else {
         BTreeSet::new()
@@ -41,7 +44,9 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     else {
         return ReconcileResult::default();
     };
-    let user = object.is_terminating().then(|| dependent(view, cidr)).flatten();
+    // A deletion cannot be canceled. If the object is back in Git, it is deleted and recreated.
+    let is_leaving = object.is_terminating() && view.origin(key).is_none();
+    let user = is_leaving.then(|| dependent(view, cidr)).flatten();
     let (status, reason, message) = match user {
         Some(service) => {
             ("False", "Terminating", format!("{service} still has an IP in this range"))
@@ -90,13 +95,5 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
 
 /// A Service with an address that only this terminating ServiceCIDR covers.
 fn dependent<'a>(view: &'a View, cidr: &ServiceCIDR) -> Option<&'a Key> {
-    let (own, others) = (view.config()?.ranges_of(cidr)?, Vec::from_iter(view.service_ranges()));
-    view.list::<Service>(None).find_map(|(object, service)| {
-        let mut ips =
-            service.spec.as_ref()?.cluster_ips.iter().flatten().filter_map(|ip| ip.parse().ok());
-        ips.any(|ip| {
-            own.iter().any(|one| one.contains(ip)) && !others.iter().any(|one| one.contains(ip))
-        })
-        .then_some(object.key())
-    })
+    view.services_depending_on(cidr, &Vec::from_iter(view.service_ranges())).first().copied()
 }

@@ -13,6 +13,7 @@ use std::{
 use controllers::{forecast, preview::vet};
 use delivery::{admit, admit::Candidate, freeze};
 use git::{Merged, Mirror, PLAN_NOTES_REFERENCE};
+use k8s_openapi::api::core::v1::Service;
 use model::{CommitId, Key, Problem, Timestamp};
 use report::{ObjectLine, PlacedPods, PlanReport, UnplacedPods};
 use state::View;
@@ -85,10 +86,23 @@ impl SourceSync {
             Merged::As(commit) => commit,
         };
         let now = clock::now();
-        let candidate = self.build_candidate(&commit, view, now, scope).await?;
+        let mut candidate = self.build_candidate(&commit, view, now, scope).await?;
         let view = view.clone();
-        let plan = move || Preview::Plan(Box::new(plan_of(&view, candidate, now)));
+        let plan = move || {
+            candidate.problems.extend(allocation_problems(&view, &candidate));
+            Preview::Plan(Box::new(plan_of(&view, candidate, now)))
+        };
         Ok(tokio::task::spawn_blocking(plan).await?)
+    }
+}
+
+/// Only a dry run shows whether the ClusterIPs and node ports of changed Services are available.
+fn allocation_problems(view: &View, candidate: &Candidate) -> Vec<Problem> {
+    let mut services =
+        candidate.wanted.iter().filter(|desired| desired.object.key().is::<Service>());
+    match candidate.problems.is_empty() && services.any(|desired| admit::differs(view, desired)) {
+        true => admit::trial(view, candidate),
+        false => Vec::new(),
     }
 }
 
