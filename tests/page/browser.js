@@ -30,8 +30,15 @@ exports.start = () => {
 /** Opens the page by the address that `mainstay ui` has printed; returns the page and its own address. */
 exports.enter = async (browser, entry) => {
   const page = await browser.newPage();
+  // A pod that starts adds a network interface, on which Chromium aborts all requests.
+  let isAborted = false;
+  page.on('requestfailed', (request) => (isAborted ||= request.failure().errorText.includes('NETWORK_CHANGED')));
   await page.goto(entry);
   await page.waitForURL('**/ui/');
+  for (let reloads = 0; isAborted && reloads < 5; reloads++) {
+    isAborted = false;
+    await page.reload();
+  }
   return { page, home: page.url() };
 };
 
