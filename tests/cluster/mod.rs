@@ -3,7 +3,7 @@
 //! are skipped.
 
 mod backup;
-mod canary;
+pub(crate) mod canary;
 mod client;
 mod drill;
 mod fencing;
@@ -18,7 +18,7 @@ mod monitoring;
 mod nodes;
 mod postgres;
 mod postgres_image;
-mod replication;
+pub(crate) mod replication;
 mod servers;
 mod services;
 mod source;

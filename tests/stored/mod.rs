@@ -4,6 +4,7 @@
 //! archives and lists of the names that clients rely on. Existing directories never change; each
 //! release adds its own.
 
+mod features;
 mod nodes;
 mod promises;
 mod record;

@@ -30,15 +30,15 @@ const KEPT: [&str; 7] = [
 ];
 
 /// A machine of an earlier release.
-struct Machine {
-    world: World,
+pub(crate) struct Machine {
+    pub(crate) world: World,
     /// The path of the machine's directories when they were stored.
     folder: String,
     objects: Vec<Value>,
 }
 
 impl Machine {
-    fn unpack(test: &str, archive: &[u8]) -> Option<Self> {
+    pub(crate) fn unpack(test: &str, archive: &[u8]) -> Option<Self> {
         let world = World::up(test, 1)?;
         fs::remove_dir_all(world.path("repo.git")).unwrap();
         tar::Archive::new(GzDecoder::new(archive)).unpack(world.path("")).unwrap();
@@ -53,6 +53,24 @@ impl Machine {
     /// The path of the directories now.
     fn here(&self) -> String {
         self.world.path("").to_str().unwrap().trim_end_matches('/').to_owned()
+    }
+
+    /// Starts the stored containers, and this build as their server and agent; returns the ids of
+    /// the containers by name.
+    pub(crate) fn start(&self) -> BTreeMap<String, String> {
+        let w = &self.world;
+        let config = w.server_dir(1).join("server.yaml");
+        let text = fs::read_to_string(&config).unwrap();
+        fs::write(&config, text.replace(&self.folder, &self.here())).unwrap();
+        let authority = KeyFiles::new(w.server_dir(1).join("pki"));
+        issue(&authority, &authority, "server", 1);
+        issue(&authority, &authority, "admin", 1);
+        issue(&authority, &KeyFiles::new(w.agent_dir(1).join("pki")), "node", 1);
+
+        let ids = self.run_containers();
+        w.start_server(1);
+        w.start_agent(1);
+        ids
     }
 
     /// Creates and starts the stored containers; returns their ids by name.
@@ -100,7 +118,7 @@ impl Machine {
     }
 
     /// Asserts that every stored object still exists, and that pods are ready again.
-    fn holds_what_it_held(&self, server: &Path) {
+    pub(crate) fn holds_what_it_held(&self, server: &Path) {
         for old in &self.objects {
             let path = path_of(old);
             let same = |now: &Value| {
@@ -151,17 +169,7 @@ fn path_of(object: &Value) -> String {
 fn opens_node(test: &str, archive: &[u8]) {
     let Some(machine) = Machine::unpack(test, archive) else { return };
     let w = &machine.world;
-    let config = w.server_dir(1).join("server.yaml");
-    let text = fs::read_to_string(&config).unwrap();
-    fs::write(&config, text.replace(&machine.folder, &machine.here())).unwrap();
-    let authority = KeyFiles::new(w.server_dir(1).join("pki"));
-    issue(&authority, &authority, "server", 1);
-    issue(&authority, &authority, "admin", 1);
-    issue(&authority, &KeyFiles::new(w.agent_dir(1).join("pki")), "node", 1);
-
-    let ids = machine.run_containers();
-    w.start_server(1);
-    w.start_agent(1);
+    let ids = machine.start();
     machine.holds_what_it_held(&w.server_dir(1));
 
     run(w.git(&["pull", "-q", "origin", "main"]));

@@ -30,7 +30,13 @@ pub(crate) fn release() -> Option<PathBuf> {
 
 /// The name and the archive `file` of each release.
 pub(crate) fn archives(file: &str) -> Vec<(String, Vec<u8>)> {
+    archives_except(file, &[])
+}
+
+/// As [`archives`], without the releases that are older than the features in `file`.
+pub(crate) fn archives_except(file: &str, older: &[&str]) -> Vec<(String, Vec<u8>)> {
     let folders = fs::read_dir(here()).unwrap().map(|entry| entry.unwrap().path());
+    let folders = folders.filter(|folder| !older.iter().any(|name| folder.ends_with(name)));
     // The directory that this run writes is not complete yet.
     let folders = folders.filter(|folder| folder.is_dir() && Some(folder) != release().as_ref());
     let archive = |folder: PathBuf| {
@@ -310,6 +316,31 @@ const WORDS: &[&str] = &[
     "kustomize.toolkit.fluxcd.io/prune",
     "kustomize.toolkit.fluxcd.io/reconcile",
     "kustomize.toolkit.fluxcd.io/ssa",
+    "Deploy-Canary",
+    "Mainstay-Operation",
+    "Mainstay-Source",
+    "canary.mainstay.io/",
+    "replication.mainstay.io/",
+    "mainstay.io/Replicated",
+    "mainstay.io/allow-downgrade",
+    "mainstay.io/allowed-external-ips",
+    "mainstay.io/canary",
+    "mainstay.io/helm-record",
+    "mainstay.io/helm-release",
+    "mainstay.io/helm-repository",
+    "mainstay.io/hook-scope",
+    "mainstay.io/ignore-annotations",
+    "mainstay.io/order-scope",
+    "mainstay.io/release-name",
+    "mainstay.io/release-namespace",
+    "mainstay.io/replicated",
+    "mainstay.io/reserved-hosts",
+    "mainstay.io/rotate",
+    "mainstay-canary",
+    "mainstay-ordered",
+    "mainstay-seed",
+    "mainstay-sequence",
+    "mainstay-timestamp",
 ];
 
 fn sources(folder: &Path, found: &mut String) {

@@ -76,6 +76,11 @@ pub(crate) fn node(w: &World) -> Vec<u8> {
     let commit = w.push(&files, "A web server");
     w.healthy(1, &commit);
     until("the status branch", || w.status_file(&format!("commits/{commit}.yaml")));
+    stop_and_pack(w)
+}
+
+/// Stops the server and the agent of node 1, and archives their directories.
+pub(crate) fn stop_and_pack(w: &World) -> Vec<u8> {
     list(w, &w.server_dir(1));
     w.stop_agent(1);
     w.stop_server(1);

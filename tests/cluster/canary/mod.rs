@@ -1,6 +1,6 @@
 //! Canary and blue-green releases with real traffic. Node 2 uses iptables, and node 3 nftables.
 
-mod app;
+pub(crate) mod app;
 
 use std::{
     collections::BTreeMap,

@@ -2,7 +2,7 @@
 
 mod faults;
 mod operations;
-pub(super) mod store;
+pub(crate) mod store;
 
 use std::{collections::BTreeSet, thread, time::Duration};
 
