@@ -36,6 +36,7 @@ mod lease;
 mod log;
 mod member;
 mod members;
+mod messages;
 mod meta;
 mod mutex;
 mod network;

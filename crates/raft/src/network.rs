@@ -32,12 +32,12 @@ use tokio_rustls::TlsConnector;
 use super::{
     lease::VoteHolds,
     member::Member,
+    messages::{
+        self, AppendOutcome, AppendReply, SnapshotHead, To, TransferRequest, TransferResponse,
+    },
     mutex::lock,
     types::{NodeId, Snapshot, SnapshotBytes, Types, Vote},
-    wire::{
-        AppendReply, AppendRequest, Kind, SnapshotHead, To, bad, encode_append, read_frame,
-        write_frame,
-    },
+    wire::{AppendRequest, Kind, bad, encode_append, read_frame, write_frame},
 };
 
 /// Bytes of a snapshot in one frame.
@@ -245,9 +245,9 @@ impl RaftNetworkV2<Types> for Connection {
                 AppendReply::Plain(response) => (response, None),
             };
             // A peer that has voted in a later term does not withhold votes for this leader.
-            let follows = !matches!(response, AppendEntriesResponse::HigherVote(_));
+            let follows = !matches!(response, AppendOutcome::HigherVote(_));
             self.holds.note(self.id, hold_ms.filter(|_| follows));
-            Ok(response)
+            Ok(response.into())
         };
         answer.await.map_err(|error| unreachable(&error).into())
     }
@@ -257,9 +257,9 @@ impl RaftNetworkV2<Types> for Connection {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let request = To { to: Some(self.id), request };
+        let request = To { to: Some(self.id), request: messages::VoteRequest::from(request) };
         let answer = self.request(Kind::Vote, &request, option.hard_ttl()).await;
-        answer.map_err(|error| unreachable(&error).into())
+        answer.map(messages::VoteResponse::into).map_err(|error| unreachable(&error).into())
     }
 
     async fn pre_vote(
@@ -267,9 +267,9 @@ impl RaftNetworkV2<Types> for Connection {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let request = To { to: Some(self.id), request };
+        let request = To { to: Some(self.id), request: messages::VoteRequest::from(request) };
         let answer = self.request(Kind::PreVote, &request, option.hard_ttl()).await;
-        answer.map_err(|error| unreachable(&error).into())
+        answer.map(messages::VoteResponse::into).map_err(|error| unreachable(&error).into())
     }
 
     async fn full_snapshot(
@@ -285,7 +285,8 @@ impl RaftNetworkV2<Types> for Connection {
         let send = async {
             let head = serde_json::to_vec(&head)?;
             let answer = self.call(Kind::Snapshot, &head, Some(&data), option.hard_ttl()).await?;
-            Ok::<_, io::Error>(serde_json::from_slice(&answer)?)
+            let messages::SnapshotResponse { vote } = serde_json::from_slice(&answer)?;
+            Ok::<_, io::Error>(SnapshotResponse { vote })
         };
         tokio::select! {
             biased;
@@ -299,8 +300,9 @@ impl RaftNetworkV2<Types> for Connection {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let request = To { to: Some(self.id), request };
+        let request = To { to: Some(self.id), request: TransferRequest::from(request) };
         let answer = self.request(Kind::Transfer, &request, option.hard_ttl()).await;
-        answer.map_err(|error| unreachable(&error).into())
+        let response: TransferResponse = answer.map_err(|error| unreachable(&error))?;
+        Ok(response.map_err(Into::into))
     }
 }

@@ -2,19 +2,19 @@
 
 use std::{io, sync::Arc};
 
-use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use serde::Serialize;
 
 use super::{
     SNAPSHOT_BYTES_MAX, StateMachine,
+    messages::{
+        AppendOutcome, AppendReply, SnapshotHead, SnapshotResponse, To, TransferRejection,
+        TransferRequest, VoteRequest, VoteResponse,
+    },
     mutex::lock,
     network::ByteStream,
     node::{Inner, RaftNode},
-    types::{NodeId, Snapshot, SnapshotBytes, Types, Vote},
-    wire::{
-        AppendCall, AppendReply, Kind, SnapshotHead, To, bad, decode_append, read_frame,
-        write_frame,
-    },
+    types::{NodeId, Snapshot, SnapshotBytes, Vote},
+    wire::{AppendCall, Kind, bad, decode_append, read_frame, write_frame},
 };
 
 /// Maximum bytes allocated for a snapshot before it arrives.
@@ -62,7 +62,7 @@ async fn answer<M: StateMachine>(
             meant_for(inner, to)?;
             let hold_ms = inner.raft.config().election_timeout_max;
             let appended = inner.raft.append_entries(request).await;
-            json(appended.map(|response| {
+            json(appended.map(AppendOutcome::from).map(|response| {
                 if reads_hold {
                     AppendReply::WithHold { response, hold_ms }
                 } else {
@@ -71,7 +71,7 @@ async fn answer<M: StateMachine>(
             }))
         }
         Kind::Vote | Kind::PreVote => {
-            let To { to, request }: To<VoteRequest<Types>> = serde_json::from_slice(body)?;
+            let To { to, request }: To<VoteRequest> = serde_json::from_slice(body)?;
             meant_for(inner, to)?;
             if inner.log.healing().is_some() {
                 return json(Ok::<_, io::Error>(no_vote(inner)));
@@ -79,20 +79,22 @@ async fn answer<M: StateMachine>(
             if inner.holds_votes() {
                 tokio::time::sleep_until(inner.votes_from).await;
             }
-            match kind {
-                Kind::Vote => json(inner.raft.vote(request).await),
-                _ => json(inner.raft.pre_vote(request).await),
-            }
+            let request = request.into();
+            let response = match kind {
+                Kind::Vote => inner.raft.vote(request).await,
+                _ => inner.raft.pre_vote(request).await,
+            };
+            json(response.map(VoteResponse::from))
         }
         Kind::Transfer => {
-            let To { to, request }: To<TransferLeaderRequest<Types>> =
-                serde_json::from_slice(body)?;
+            let To { to, request }: To<TransferRequest> = serde_json::from_slice(body)?;
             meant_for(inner, to)?;
-            if request.to_node_id() == &inner.id && !inner.could_lead() {
+            if request.to_node_id == inner.id && !inner.could_lead() {
                 let why = "this server cannot become leader: it lost entries, or its disk is full";
                 return Err(io::Error::other(why));
             }
-            json(inner.raft.handle_transfer_leader(request).await)
+            let handled = inner.raft.handle_transfer_leader(request.into()).await;
+            json(handled.map(|response| response.map_err(TransferRejection::from)))
         }
         Kind::ReadIndex => match node.local_read_index().await {
             Ok(Ok(index)) => json(Ok::<_, io::Error>(index)),
@@ -129,9 +131,9 @@ fn meant_for<M: StateMachine>(inner: &Inner<M>, to: Option<NodeId>) -> io::Resul
 
 /// The response of a server that lost entries it may have acknowledged: it cannot know which
 /// servers have these entries, so it does not vote.
-fn no_vote<M: StateMachine>(inner: &Inner<M>) -> VoteResponse<Types> {
+fn no_vote<M: StateMachine>(inner: &Inner<M>) -> VoteResponse {
     let vote = inner.log.vote().unwrap_or_else(|| Vote::new(0, 0));
-    VoteResponse::new(vote, inner.log.last(), false)
+    VoteResponse { vote, vote_granted: false, last_log_id: inner.log.last() }
 }
 
 fn json<T: Serialize, E: std::fmt::Display>(answer: Result<T, E>) -> io::Result<Vec<u8>> {
@@ -171,5 +173,6 @@ async fn install<M: StateMachine>(
     let (snapshots, meta, copy) = (inner.snapshots.clone(), head.meta.clone(), data.clone());
     tokio::task::spawn_blocking(move || snapshots.save(&meta, &copy)).await??;
     let snapshot = Snapshot { meta: head.meta, snapshot: data };
-    json(inner.raft.install_full_snapshot(head.vote, snapshot).await)
+    let installed = inner.raft.install_full_snapshot(head.vote, snapshot).await;
+    json(installed.map(|response| SnapshotResponse { vote: response.vote }))
 }

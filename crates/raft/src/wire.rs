@@ -5,11 +5,13 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use openraft::raft::AppendEntriesResponse;
-use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::types::{Command, Entry, LogId, NodeId, Types, Vote, term_of};
+use super::{
+    messages::AppendHead,
+    stored,
+    types::{Command, Entry, LogId, NodeId, Types, term_of},
+};
 
 /// Maximum size of one frame in bytes. The entries of a message are limited to 1 MiB or one entry,
 /// a snapshot part to 1 MiB, and the rest takes a few kilobytes.
@@ -57,60 +59,13 @@ impl Kind {
 
 pub(super) type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
 
-/// A request for one specific server, since another server may be listening at its address.
-#[derive(Serialize, Deserialize)]
-pub(super) struct To<T> {
-    /// The id of the server; requests of older versions have none.
-    #[serde(default)]
-    pub(super) to: Option<NodeId>,
-    #[serde(flatten)]
-    pub(super) request: T,
-}
-
-#[derive(Serialize, Deserialize)]
-struct AppendHead {
-    /// The id of the server, as in [`To`].
-    #[serde(default)]
-    to: Option<NodeId>,
-    vote: Vote,
-    prev: Option<LogId>,
-    commit: Option<LogId>,
-    /// Term, index, kind and length of each entry.
-    entries: Vec<(u64, u64, u8, usize)>,
-    /// Whether the leader reads [`AppendReply::WithHold`]; older versions do not.
-    #[serde(default)]
-    reads_hold: bool,
-}
-
 /// A request to append entries, as a follower receives it.
 pub(super) struct AppendCall {
-    /// The id of the server, as in [`To`].
+    /// The server that the request is meant for.
     pub(super) to: Option<NodeId>,
     pub(super) request: AppendRequest,
-    /// Whether the leader reads [`AppendReply::WithHold`].
+    /// Whether the leader reads how long the follower rejects vote requests.
     pub(super) reads_hold: bool,
-}
-
-/// A follower's response to a request to append entries.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(untagged)]
-pub(super) enum AppendReply {
-    /// Includes how many milliseconds the follower rejects vote requests from now on.
-    WithHold { response: AppendEntriesResponse<Types>, hold_ms: u64 },
-    /// From or for a server of an older version.
-    Plain(AppendEntriesResponse<Types>),
-}
-
-/// The first part of a snapshot; the data follows in further frames.
-#[derive(Serialize, Deserialize)]
-pub(super) struct SnapshotHead {
-    /// The id of the server, as in [`To`].
-    #[serde(default)]
-    pub(super) to: Option<NodeId>,
-    pub(super) vote: Vote,
-    pub(super) meta: super::types::SnapshotMeta,
-    pub(super) bytes: usize,
-    pub(super) crc: u32,
 }
 
 pub(super) fn bad(what: impl Into<String>) -> io::Error {
@@ -168,7 +123,7 @@ pub(super) fn encode_append(to: NodeId, request: AppendRequest) -> io::Result<Ve
         let (kind, bytes): (u8, Arc<[u8]>) = match entry.payload {
             EntryPayload::Blank => (0, Arc::from([])),
             EntryPayload::Normal(command) => (1, command.0),
-            EntryPayload::Membership(members) => (2, serde_json::to_vec(&members)?.into()),
+            EntryPayload::Membership(members) => (2, stored::to_json(&members)?.into()),
         };
         head.entries.push((term_of(&entry.log_id), entry.log_id.index, kind, bytes.len()));
         payloads.push(bytes);
@@ -194,7 +149,7 @@ pub(super) fn decode_append(body: &[u8]) -> io::Result<AppendCall> {
         let payload = match kind {
             0 => EntryPayload::Blank,
             1 => EntryPayload::Normal(Command(bytes.into())),
-            2 => EntryPayload::Membership(serde_json::from_slice(bytes)?),
+            2 => EntryPayload::Membership(stored::from_json(bytes)?),
             _ => return Err(bad(format!("unknown entry type {kind}"))),
         };
         entries.push(Entry { log_id: LogId::new_term_index(term, index), payload });
@@ -202,29 +157,4 @@ pub(super) fn decode_append(body: &[u8]) -> io::Result<AppendCall> {
     let (vote, prev_log_id, leader_commit) = (head.vote, head.prev, head.commit);
     let request = AppendRequest { vote, prev_log_id, entries, leader_commit };
     Ok(AppendCall { to: head.to, request, reads_hold: head.reads_hold })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn append_response_stays_wire_compatible_with_older_versions() {
-        let responses = || {
-            let partial = AppendEntriesResponse::PartialSuccess(Some(LogId::new_term_index(2, 7)));
-            let higher = AppendEntriesResponse::HigherVote(Vote::new(3, u64::MAX));
-            [AppendEntriesResponse::<Types>::Success, partial, higher]
-        };
-        for response in responses() {
-            let old = serde_json::to_string(&response).unwrap();
-            let read: AppendReply = serde_json::from_str(&old).unwrap();
-            assert!(matches!(read, AppendReply::Plain(_)), "{old}");
-            assert_eq!(serde_json::to_string(&read).unwrap(), old);
-        }
-        for response in responses() {
-            let new = serde_json::to_string(&AppendReply::WithHold { response, hold_ms: 600 });
-            let read = serde_json::from_str(&new.unwrap()).unwrap();
-            assert!(matches!(read, AppendReply::WithHold { hold_ms: 600, .. }), "{read:?}");
-        }
-    }
 }

@@ -215,9 +215,10 @@ async fn the_read_lease_follows_the_shortest_election_timeout() {
 async fn a_restarted_server_answers_no_vote_until_every_lease_has_ended() {
     use super::super::{
         lease::VOTE_HOLD_MAX,
+        messages::{To, VoteRequest, VoteResponse},
         network::Connection,
         types::{Types, Vote},
-        wire::{Kind, To},
+        wire::Kind,
     };
     let dirs = dirs();
     let mut servers = three(&dirs).await;
@@ -227,11 +228,12 @@ async fn a_restarted_server_answers_no_vote_until_every_lease_has_ended() {
     stopped.kill();
     let restart = Instant::now();
     let _restarted = Server::start(dirs[2].path(), &member.address).await;
-    let request = openraft::raft::VoteRequest::<Types>::new(Vote::new(99, 7), None);
+    let request =
+        VoteRequest::from(openraft::raft::VoteRequest::<Types>::new(Vote::new(99, 7), None));
     let request = To { to: Some(member.id), request };
     let mut connection = Connection::new(Arc::new(TcpDial), &member);
     let answer = connection.request(Kind::PreVote, &request, PATIENCE).await;
-    let answer: openraft::raft::VoteResponse<Types> = answer.unwrap();
+    let answer: VoteResponse = answer.unwrap();
     assert!(!answer.vote_granted, "the candidate lacks entries");
     assert!(restart.elapsed() >= VOTE_HOLD_MAX);
 }
