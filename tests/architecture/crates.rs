@@ -124,7 +124,7 @@ fn dependencies(package: &str) -> BTreeSet<String> {
 pub(super) fn packages() -> BTreeSet<String> {
     let entries = std::fs::read_dir(top().join("crates")).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    names.filter(|name| name != "base2histogram").collect()
+    names.collect()
 }
 
 #[test]

@@ -41,6 +41,24 @@ fn transfer_reason(is_full: bool, is_slow: bool) -> Option<TransferReason> {
     }
 }
 
+/// Keeps a leader from relying on its lease and from standing for election, until it is dropped.
+struct TransferInProgress<'a, M: StateMachine>(&'a Inner<M>);
+
+impl<'a, M: StateMachine> TransferInProgress<'a, M> {
+    fn begin(node: &'a Inner<M>) -> Self {
+        node.handing_over.store(true, Ordering::Release);
+        node.stand();
+        Self(node)
+    }
+}
+
+impl<M: StateMachine> Drop for TransferInProgress<'_, M> {
+    fn drop(&mut self) {
+        self.0.handing_over.store(false, Ordering::Release);
+        self.0.stand();
+    }
+}
+
 impl<M: StateMachine> RaftNode<M> {
     /// If this node is the leader, transfers leadership to another eligible voter and returns that
     /// voter. This way the other servers do not have to wait for an election when this server
@@ -65,10 +83,8 @@ impl<M: StateMachine> RaftNode<M> {
         others.sort_by_key(|member| Reverse(answered.get(&member.id).copied()));
         while let Some(next) = others.pop() {
             if self.could_lead(&next, quick).await {
-                self.0.handing_over.store(true, Ordering::Release);
-                let handed = self.hand_over(next.id).await;
-                self.0.handing_over.store(false, Ordering::Release);
-                return handed.map(|()| Some(next.id));
+                let _transfer = TransferInProgress::begin(&self.0);
+                return self.hand_over(next.id).await.map(Some);
             }
         }
         Ok(None)
@@ -100,12 +116,13 @@ impl<M: StateMachine> RaftNode<M> {
         }
     }
 
-    async fn hand_over(&self, to: NodeId) -> Result<(), Error> {
+    /// Returns the new leader, which is another server than `to` if that one was faster.
+    async fn hand_over(&self, to: NodeId) -> Result<NodeId, Error> {
         self.0.raft.trigger().transfer_leader(to).await.map_err(stopped)?;
         let mut role = self.role();
-        let leads = |role: &Role| role.leader.as_ref().is_some_and(|leader| leader.id == to);
-        match tokio::time::timeout(self.0.config.timeout, role.wait_for(leads)).await {
-            Ok(Ok(_)) => Ok(()),
+        let follows = |role: &Role| role.leader.is_some() && !role.is_leader;
+        match tokio::time::timeout(self.0.config.timeout, role.wait_for(follows)).await {
+            Ok(Ok(role)) => Ok(role.leader.as_ref().map_or(to, |leader| leader.id)),
             Ok(Err(_)) => Err(Error::Stopped(self.why(&"shut down"))),
             Err(_) => {
                 Err(Error::Membership(format!("timed out transferring leadership to {to:016x}")))
@@ -121,10 +138,11 @@ impl<M: StateMachine> Inner<M> {
     }
 
     /// Allows or forbids this server to stand for election. With a full disk it stands only when it
-    /// is the only voter.
+    /// is the only voter. During a transfer it must not compete with its successor.
     pub(super) fn stand(&self) {
         let could = self.could_lead() || self.log.healing().is_none() && self.alone();
-        self.raft.runtime_config().elect(could && (!self.holds_votes() || self.alone()));
+        let abstains = self.holds_votes() || self.handing_over.load(Ordering::Acquire);
+        self.raft.runtime_config().elect(could && (!abstains || self.alone()));
     }
 }
 

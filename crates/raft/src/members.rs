@@ -142,7 +142,8 @@ impl<M: StateMachine> RaftNode<M> {
                         late()
                     }
                     ClientWriteError::ChangeMembershipError(
-                        error @ ChangeMembershipError::InProgress(_),
+                        error @ (ChangeMembershipError::InProgress(_)
+                        | ChangeMembershipError::UncommittedLeaderLog(_)),
                     ) => Error::Membership(error.to_string()),
                     error => return Err(Error::Membership(error.to_string())),
                 },

@@ -2,7 +2,7 @@
 //! that an openraft upgrade cannot change what a server of another release receives. Votes, log IDs
 //! and members have the same form as on disk.
 
-use openraft::raft::{self as protocol, TransferLeaderError};
+use openraft::raft::{self as protocol, AppendError, AppendResult, TransferLeaderError};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -60,25 +60,29 @@ pub(super) enum AppendOutcome {
     HigherVote(#[serde(with = "stored")] Vote),
 }
 
-impl From<protocol::AppendEntriesResponse<Types>> for AppendOutcome {
-    fn from(response: protocol::AppendEntriesResponse<Types>) -> Self {
-        use protocol::AppendEntriesResponse as Response;
-        match response {
-            Response::Success => Self::Success,
-            Response::PartialSuccess(_) => unreachable!("only a transport splits a request"),
-            Response::Conflict => Self::Conflict,
-            Response::HigherVote(vote) => Self::HigherVote(vote),
+impl From<AppendResult<Types>> for AppendOutcome {
+    fn from(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
         }
     }
 }
 
-impl From<AppendOutcome> for protocol::AppendEntriesResponse<Types> {
-    fn from(outcome: AppendOutcome) -> Self {
-        match outcome {
-            AppendOutcome::Success => Self::Success,
-            AppendOutcome::Conflict => Self::Conflict,
-            AppendOutcome::HigherVote(vote) => Self::HigherVote(vote),
-        }
+impl AppendOutcome {
+    /// The result of a request with the entries after `prev` up to `last`. `None` for a conflict at
+    /// the start of the log, which no correct peer reports.
+    pub(super) fn into_result(
+        self,
+        prev: Option<LogId>,
+        last: Option<LogId>,
+    ) -> Option<AppendResult<Types>> {
+        Some(match self {
+            Self::Success => Ok(last),
+            Self::Conflict => Err(AppendError::Conflict { log_id: prev?, hint: None }),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
     }
 }
 
@@ -96,14 +100,21 @@ pub(super) struct VoteRequest {
 
 impl From<protocol::VoteRequest<Types>> for VoteRequest {
     fn from(request: protocol::VoteRequest<Types>) -> Self {
-        let protocol::VoteRequest { vote, last_log_id, leadership_transfer } = request;
-        Self { vote, last_log_id, leadership_transfer }
+        let protocol::VoteRequest { vote, last_log_id, leadership_transfer_from } = request;
+        Self { vote, last_log_id, leadership_transfer: leadership_transfer_from.is_some() }
     }
 }
 
-impl From<VoteRequest> for protocol::VoteRequest<Types> {
-    fn from(VoteRequest { vote, last_log_id, leadership_transfer }: VoteRequest) -> Self {
-        Self { vote, last_log_id, leadership_transfer }
+impl VoteRequest {
+    /// The request for a voter whose own vote is `own`. A transfer ends only the lease of the
+    /// leader that asked for it. That is the voter's leader if it leads the term before the
+    /// candidate's, because a term has one leader.
+    pub(super) fn for_voter(self, own: Option<Vote>) -> protocol::VoteRequest<Types> {
+        let Self { vote, last_log_id, leadership_transfer } = self;
+        let is_predecessor =
+            |own: &Vote| own.committed && own.leader_id.term + 1 == vote.leader_id.term;
+        let leadership_transfer_from = own.filter(|own| leadership_transfer && is_predecessor(own));
+        protocol::VoteRequest { vote, last_log_id, leadership_transfer_from }
     }
 }
 
@@ -240,37 +251,43 @@ mod tests {
     }
 
     #[test]
+    fn transfer_ends_only_the_lease_of_the_leader_that_asked_for_it() {
+        let ends_lease = |leadership_transfer, own| {
+            let request =
+                VoteRequest { vote: Vote::new(5, 2), last_log_id: None, leadership_transfer };
+            request.for_voter(Some(own)).leadership_transfer_from == Some(own)
+        };
+        assert!(ends_lease(true, Vote::new_committed(4, 1)));
+        assert!(!ends_lease(false, Vote::new_committed(4, 1)), "an ordinary election");
+        assert!(!ends_lease(true, Vote::new_committed(5, 3)), "a later leader");
+        assert!(!ends_lease(true, Vote::new_committed(3, 3)), "an earlier leader");
+    }
+
+    #[test]
     fn messages_have_the_bytes_that_released_servers_exchange() {
         assert_round_trip::<AppendHead>(
             r#"{"to":1,"vote":VOTE,"prev":LOG_ID,"commit":null,"entries":[[3,8,1,5]],"reads_hold":true}"#,
         );
         for outcome in [r#""Success""#, r#""Conflict""#, r#"{"HigherVote":VOTE}"#] {
-            assert_round_trip::<protocol::AppendEntriesResponse<Types>>(outcome);
             assert_round_trip::<AppendReply>(outcome);
             assert_round_trip::<AppendReply>(&format!(r#"{{"response":{outcome},"hold_ms":600}}"#));
         }
 
         let request = r#"{"to":1,"vote":VOTE,"last_log_id":LOG_ID,"leadership_transfer":true}"#;
-        assert_round_trip::<To<protocol::VoteRequest<Types>>>(request);
         assert_round_trip::<To<VoteRequest>>(request);
         let response = r#"{"vote":VOTE,"vote_granted":true,"last_log_id":null}"#;
-        assert_round_trip::<protocol::VoteResponse<Types>>(response);
         assert_round_trip::<VoteResponse>(response);
 
-        assert_round_trip::<SnapshotMeta>("META");
         assert_round_trip::<SnapshotHead>(r#"{"to":1,"vote":VOTE,"meta":META,"bytes":9,"crc":4}"#);
-        assert_round_trip::<protocol::SnapshotResponse<Types>>(r#"{"vote":VOTE}"#);
         assert_round_trip::<SnapshotResponse>(r#"{"vote":VOTE}"#);
 
         let request = r#"{"to":1,"from_leader":VOTE,"to_node_id":2,"last_log_id":LOG_ID}"#;
-        assert_round_trip::<To<protocol::TransferLeaderRequest<Types>>>(request);
         assert_round_trip::<To<TransferRequest>>(request);
         for response in [
             r#"{"Ok":null}"#,
             r#"{"Err":{"VoteChanged":{"expected":VOTE,"actual":VOTE}}}"#,
             r#"{"Err":{"LogNotFlushed":{"expected":LOG_ID,"actual":null}}}"#,
         ] {
-            assert_round_trip::<protocol::TransferLeaderResponse<Types>>(response);
             assert_round_trip::<TransferResponse>(response);
         }
     }

@@ -17,8 +17,8 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{
-        AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+        VoteResponse,
     },
 };
 use rustls::pki_types::ServerName;
@@ -236,8 +236,10 @@ impl RaftNetworkV2<Types> for Connection {
         &mut self,
         request: AppendRequest,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let answer = async {
+            let prev = request.prev_log_id;
+            let last = request.entries.last().map(|entry| entry.log_id).or(prev);
             let body = encode_append(self.id, request)?;
             let answer = self.call(Kind::Append, &body, None, option.hard_ttl()).await?;
             let (response, hold_ms) = match serde_json::from_slice(&answer)? {
@@ -247,7 +249,7 @@ impl RaftNetworkV2<Types> for Connection {
             // A peer that has voted in a later term does not withhold votes for this leader.
             let follows = !matches!(response, AppendOutcome::HigherVote(_));
             self.holds.note(self.id, hold_ms.filter(|_| follows));
-            Ok(response.into())
+            response.into_result(prev, last).ok_or_else(|| bad("a conflict before the first entry"))
         };
         answer.await.map_err(|error| unreachable(&error).into())
     }

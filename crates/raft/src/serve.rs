@@ -79,7 +79,7 @@ async fn answer<M: StateMachine>(
             if inner.holds_votes() {
                 tokio::time::sleep_until(inner.votes_from).await;
             }
-            let request = request.into();
+            let request = request.for_voter(inner.log.vote());
             let response = match kind {
                 Kind::Vote => inner.raft.vote(request).await,
                 _ => inner.raft.pre_vote(request).await,

@@ -7,7 +7,6 @@ use std::{
 };
 
 use openraft::{impls::leader_id_std, vote::RaftLeaderId};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A server's Raft ID, generated at random when its directory is created and never reused.
 pub type NodeId = u64;
@@ -43,7 +42,7 @@ pub(super) fn term_of(id: &LogId) -> u64 {
 }
 
 /// The bytes of one proposal, shared between the log's cache, the peers and the state machine.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Command(pub(super) Arc<[u8]>);
 
 impl fmt::Debug for Command {
@@ -78,18 +77,5 @@ impl Answer {
 impl fmt::Debug for Answer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Answer")
-    }
-}
-
-// openraft's `serde` feature requires every response to be serializable; this one is never sent.
-impl Serialize for Answer {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_unit()
-    }
-}
-
-impl<'de> Deserialize<'de> for Answer {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        <()>::deserialize(deserializer).map(|()| Self::default())
     }
 }
