@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154 # tests/run defines the variables.
-# The steps of tests/run other than `prepare` and `test`. Each returns 0 if it passed, and SKIPPED if
-# it cannot run here; `set -e` has no effect in them.
+# The steps of tests/run other than `prepare` and `test`. Each returns 0 if it passed; `set -e` has no
+# effect in them.
 
 . tests/runner/javascript.sh
 
@@ -38,14 +38,22 @@ lint() {
   lint_javascript || return 1
   wait_for_builds
   clippy || return 1
-  if command -v gofmt >/dev/null && [ -n "$(gofmt -l tests/go)" ]; then
+  if [ -n "$(gofmt -l tests/go 2>&1)" ]; then
     gofmt -d tests/go
     return 1
   fi
-  cargo deny --locked --log-level error check bans licenses sources || return 1
-  shellcheck -x .ci/run tests/run tests/runner/*.sh tests/quickstart tests/examples examples/*/run \
-    tests/go/build packaging/{build,check,helm,image,licenses,test,test-image} packaging/debian/{postinst,prerm,postrm}
+  cargo-deny --locked --log-level error check bans licenses sources || return 1
+  actionlint .github/workflows/*.yml || return 1
+  shellcheck -x .ci/{run,github} setup/*.sh tests/{run,examples,fresh,quickstart} tests/runner/*.sh examples/*/run \
+    tests/go/build packaging/{build,check,helm,image,licenses,release,test,test-image} \
+    packaging/debian/{postinst,prerm,postrm}
 }
+
+# Downloads the RustSec database, so its result can change without a commit.
+advisories() { bounded cargo-deny --locked check advisories; }
+
+# Not bounded: it includes a first build and the whole gate, whose steps are.
+fresh() { tests/fresh; }
 
 # `--examples` (there are none) asks for the features that tests need, so that the packages which
 # `lint` has checked are not checked again.
@@ -85,18 +93,13 @@ package() {
 }
 
 quickstart() {
-  if ! is_root; then
-    say "  skipped: it starts containers and writes iptables rules, which needs root"
-    return "$SKIPPED"
-  fi
   program || return 1
-  MAINSTAY=$PWD/$target/debug/mainstay bounded tests/quickstart
+  MAINSTAY=$(realpath "$target/debug/mainstay") bounded tests/quickstart
 }
 
 examples() {
   program || return 1
-  wait_for_go_builds
-  MAINSTAY=$PWD/$target/debug/mainstay bounded tests/examples
+  MAINSTAY=$(realpath "$target/debug/mainstay") bounded tests/examples
 }
 
 # Pictures of the web UI and of the dashboards, for people who change them.
@@ -149,10 +152,12 @@ upgrade() {
 }
 
 upgrade_from() {
-  local release=$1 earlier=$target/tools/mainstay-$1 source=$scratch/release-$1
+  local release=$1 revision=$1 earlier=$target/tools/mainstay-$1 source=$scratch/release-$1
   if [ ! -x "$earlier" ]; then
     say "  building $release into $earlier"
-    mkdir -p "$source" && git archive "$release" | tar -x -C "$source" || return 1
+    # A release is named by a commit, or by the version in its tag.
+    [[ $release != *.* ]] || revision=v$release
+    mkdir -p "$source" && git archive "$revision" | tar -x -C "$source" || return 1
     (cd "$source" && bounded cargo build --locked --quiet --target-dir target \
       --config 'profile.dev.package."*".opt-level=0') || return 1
     command install -D "$source/target/debug/mainstay" "$earlier" || return 1

@@ -4,17 +4,29 @@
 
 # The suite `e2e`: the main paths with Docker. Each test also belongs to a long suite.
 readonly E2E_TESTS=(
+  cluster::backup::cluster_restores_from_backup_without_restarting_pods
+  cluster::canary::canary_with_errors_is_aborted_and_a_blue_green_release_is_promoted
   cluster::drill::cluster_rebuilt_from_a_git_clone_adopts_running_pods
   cluster::ingress::ingress_serves_on_every_node_during_rollouts_and_server_outage
+  cluster::replication::faults::acknowledged_writes_survive_the_leader_and_all_pods
   cluster::servers::leader_failover_mid_rollout_takes_three_seconds_and_recreates_no_pods
   cluster::services::services_are_reachable_from_everywhere
   cluster::source::failed_rollout_is_reverted_automatically
   cluster::volumes::pvc_data_is_retained_until_deletion_is_approved
   cluster::workloads::pods_get_the_env_volumes_resources_and_probes_of_their_spec
+  page::every_view_shows_the_cluster_and_a_push_appears_without_a_reload
   pods::pod_lifecycle_covers_crash_adoption_and_cleanup
 )
-# Unit tests that the suite `unit` leaves to the suite `system`: they need root, or wait for long.
-readonly SYSTEM_TESTS=(net_tests:: fuzz:: a_silent_https_remote_)
+# Unit tests that the suite `unit` leaves to the suite `system`, by parts of their names.
+readonly SYSTEM_TESTS=(
+  # They take long.
+  fuzz:: a_silent_https_remote_
+  # They need root.
+  net_tests:: glibc_resolves_ fs_group_ sub_path repository_owned_by_another_user_
+  # They need a tool of `prepare`.
+  tests::signing:: remotes::ssh_ _from_nginx _promtool flux_and_argo_cd_metrics_ _a_real_prometheus
+  sops_decrypts_ _installed_sops_ _may_be_fully_encrypted
+)
 
 # Builds the test binaries. Each line of `binaries` is a target's name, its directory and its path.
 build_tests() {
@@ -87,7 +99,6 @@ add_suite() {
 run_suites() {
   local log=$scratch/test.log suite pid pids=() verdict=0 began=$SECONDS
   build_tests || return 1
-  wait_for_go_builds
   say "  built in $((SECONDS - began)) s"
   touch "$scratch"/{compute,wait,queued}
   [ "${suites[*]}" = unit ] || list_integration_tests || return 1
@@ -156,13 +167,12 @@ count_tests() {
   tests_passed=$((tests_passed - tests_skipped))
 }
 
-# CI has root, Docker and the tools of `prepare`: a test that is skipped there for lack of one of them
-# has checked nothing. `testutil::skip` marks the skips that any machine may have.
+# A test that is skipped for lack of root, Docker or a tool has checked nothing. `testutil::skip` marks
+# the skips that any machine may have.
 no_unexpected_skips() {
   local unexpected
-  [ "${CI:-}" = true ] || return 0
   unexpected=$(grep '^skipped: ' "$1" | grep -v ' (optional)$') || return 0
-  say "--- skipped, which fails in CI ---"
+  say "--- failed for lack of something that setup/requirements.list should name for this suite ---"
   say "$unexpected"
   return 1
 }
