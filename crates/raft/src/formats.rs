@@ -2,21 +2,20 @@
 //!
 //! During an upgrade, servers of two releases run side by side. Each server queries the others for
 //! the newest format that they can read, and writes entries in the newest format that all of them
-//! support.
+//! support. These queries also keep the connections between all members open.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     io,
     sync::{Weak, atomic::Ordering},
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use openraft::rt::WatchReceiver;
 
 use super::{
     FORMAT_MIN, StateMachine,
-    member::Member,
-    network::Connection,
     node::{Inner, RaftNode},
     types::NodeId,
     wire::Kind,
@@ -79,21 +78,19 @@ fn closed(error: &io::Error) -> bool {
 pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
     let Some(mut server) = inner.upgrade().map(|inner| inner.raft.server_metrics()) else { return };
     let mut answers = Answers::default();
-    let mut connections = BTreeMap::new();
     while let Some(node) = inner.upgrade().map(RaftNode) {
-        let (own, dial, mut others) = (node.id(), node.0.dial.clone(), node.members());
+        let (own, pool, mut others) = (node.id(), node.0.pool.clone(), node.members());
         // A node without members may still join a cluster of older servers.
         let newest = if others.is_empty() { FORMAT_MIN } else { M::FORMAT };
         others.retain(|member| member.id != own);
         // Pending requests must not keep a stopped node alive.
         drop(node);
-        let place = |member: &Member| (member.id, member.address.clone());
-        let places: BTreeSet<_> = others.iter().map(place).collect();
-        connections.retain(|known, _| places.contains(known));
-        for member in &others {
-            let connect = || Connection::new(dial.clone(), member);
-            let connection = connections.entry(place(member)).or_insert_with(connect);
-            answers.note(member.id, connection.request(Kind::Format, &(), REQUEST_TIMEOUT).await);
+        let requests =
+            others.iter().map(|member| pool.request(member, Kind::Format, &(), REQUEST_TIMEOUT));
+        let mut reachable = Vec::new();
+        for (member, answer) in others.iter().zip(join_all(requests).await) {
+            reachable.extend(answer.is_ok().then_some(member));
+            answers.note(member.id, answer);
         }
         let ids = || others.iter().map(|member| member.id);
         let format = answers.newest(ids(), newest);
@@ -108,6 +105,7 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
             );
         }
         drop(inner);
+        join_all(reachable.into_iter().map(|member| pool.replenish(member))).await;
         // The members or the leader have changed, or a member may now run a different release.
         tokio::select! {
             changed = server.changed() => if changed.is_err() { return },

@@ -11,7 +11,6 @@ use std::{
 use super::{
     Error, StateMachine,
     member::Member,
-    network::Connection,
     node::{Inner, RaftNode, stopped},
     types::NodeId,
     values::Role,
@@ -101,15 +100,15 @@ impl<M: StateMachine> RaftNode<M> {
         if member.id == self.id() {
             return !self.0.could_lead();
         }
-        let mut connection = Connection::new(self.0.dial.clone(), member);
-        matches!(connection.request(Kind::CouldLead, &false, REQUEST_TIMEOUT).await, Ok(false))
+        let request = self.0.pool.request(member, Kind::CouldLead, &false, REQUEST_TIMEOUT);
+        // A status request must not wait for a connection to a host that is down.
+        matches!(tokio::time::timeout(REQUEST_TIMEOUT, request).await, Ok(Ok(false)))
     }
 
     /// Asks another server whether it can become leader. This precedes the transfer, because a
     /// rejected transfer leaves the cluster without a leader until an election completes.
     async fn could_lead(&self, member: &Member, quick: bool) -> bool {
-        let mut connection = Connection::new(self.0.dial.clone(), member);
-        match connection.request(Kind::CouldLead, &quick, REQUEST_TIMEOUT).await {
+        match self.0.pool.request(member, Kind::CouldLead, &quick, REQUEST_TIMEOUT).await {
             Ok(could) => could,
             // An older server does not know this request, and closes the connection.
             Err(error) => error.kind() == io::ErrorKind::UnexpectedEof,

@@ -15,15 +15,17 @@
 //! `record` and `recover` define the on-disk format (pure); `open`, `flush`, `log`, `meta`,
 //! `segments` and `snapshot` store it; `keys` encrypts it with the keys of a `key_file`, and
 //! `renewal` re-encrypts older data; `state_machine` and `network` implement openraft's two
-//! interfaces; `node` is the interface for other crates, and `start` creates it; `lead` transfers
-//! leadership, also based on the `pace` of the disk; `salvage` reads the directory of a server that
-//! has permanently lost its quorum. For why the storage is custom, see
+//! interfaces; `messages` and `wire` define what peers exchange over the connections of the `pool`;
+//! `node` is the interface for other crates, and `start` creates it; `lead` transfers leadership,
+//! also based on the `pace` of the disk; `salvage` reads the directory of a server that has
+//! permanently lost its quorum. For why the storage is custom, see
 //! docs/adr/0004-raft-storage.md.
 #![expect(
     clippy::disallowed_methods,
     reason = "I/O: the Raft log reads and writes its files, waits for peers and generates one node ID"
 )]
 
+mod dial;
 mod disk;
 mod error;
 mod flush;
@@ -43,6 +45,7 @@ mod network;
 mod node;
 mod open;
 mod pace;
+mod pool;
 mod record;
 mod recover;
 mod renewal;
@@ -58,12 +61,12 @@ mod types;
 mod values;
 mod wire;
 
+pub use dial::{ByteStream, Connecting, Dial, TcpDial, TlsDial};
 pub use disk::{Disk, RealDisk};
 pub use error::Error;
 pub use key_file::KeyFile;
 pub use log::{FSYNC_BUCKETS_SECONDS, FsyncTimes};
 pub use member::Member;
-pub use network::{ByteStream, Connecting, Dial, TcpDial, TlsDial};
 pub use node::RaftNode;
 pub use salvage::salvage;
 pub use state_machine::{AppliedIndex, DIGEST_EVERY};

@@ -29,7 +29,7 @@ use super::{
     log::Log,
     member::Member,
     mutex::lock,
-    network::{Connection, Dial},
+    pool::ConnectionPool,
     snapshot::Snapshots,
     state_machine::{AppliedIndex, Digests, Driver, Refusal},
     types::{Command, NodeId, Types, term_of},
@@ -66,7 +66,7 @@ pub(super) struct Inner<M: StateMachine> {
     pub(super) log: Log,
     pub(super) snapshots: Snapshots,
     pub(super) digests: Digests,
-    pub(super) dial: Arc<dyn Dial>,
+    pub(super) pool: Arc<ConnectionPool>,
     pub(super) role: watch::Receiver<Role>,
     pub(super) applied: watch::Receiver<AppliedIndex>,
     pub(super) room: Semaphore,
@@ -216,30 +216,37 @@ impl<M: StateMachine> RaftNode<M> {
     }
 
     async fn read_index(&self, deadline: Instant) -> Result<u64, ReadError> {
-        let mut peer: Option<Connection> = None;
         loop {
             let leader = match self.local_read_index().await? {
                 Ok(index) => return Ok(index),
                 Err(leader) => leader,
             };
-            if let Some(leader) = leader {
-                let fresh = || Connection::new(self.0.dial.clone(), &leader);
-                let connection = peer.get_or_insert_with(fresh);
-                let left = deadline.saturating_duration_since(Instant::now());
-                match connection.request(Kind::ReadIndex, &(), left).await {
-                    Ok(index) => return Ok(index),
-                    // The leader may have failed or lost leadership: find the current leader.
-                    Err(error) => {
-                        tracing::debug!(%error, leader = leader.id, "cannot get the read index from the leader");
-                        peer = None;
-                    }
-                }
+            if let Some(leader) = leader
+                && let Some(index) = self.remote_read_index(&leader, deadline).await
+            {
+                return Ok(index);
             }
             if Instant::now() + RETRY >= deadline {
                 return Err(ReadError::NoLeader);
             }
             tokio::time::sleep(RETRY).await;
         }
+    }
+
+    /// Asks the leader for the read index; `None` if it has failed or lost leadership. A host that
+    /// is down leaves its connections open, so the election of another leader ends the request.
+    async fn remote_read_index(&self, leader: &Member, deadline: Instant) -> Option<u64> {
+        let mut role = self.role();
+        let is_replaced = |role: &Role| role.leader.as_ref().is_some_and(|now| now.id != leader.id);
+        let request = self.0.pool.request(leader, Kind::ReadIndex, &(), self.0.config.timeout);
+        let response = tokio::select! {
+            response = tokio::time::timeout_at(deadline, request) => response.ok()?,
+            _ = role.wait_for(is_replaced) => return None,
+        };
+        if let Err(error) = &response {
+            tracing::debug!(%error, leader = leader.id, "cannot get the read index from the leader");
+        }
+        response.ok()
     }
 
     /// The read index if this node is the leader, otherwise the likely leader.
@@ -275,8 +282,8 @@ impl<M: StateMachine> RaftNode<M> {
     pub async fn compare_each(&self) -> Vec<(Member, Option<Divergence>)> {
         let mut compared = Vec::new();
         for peer in self.members().into_iter().filter(|member| member.id != self.0.id) {
-            let mut connection = Connection::new(self.0.dial.clone(), &peer);
-            let answer = connection.request(Kind::Digests, &(), self.0.config.timeout).await;
+            let answer =
+                self.0.pool.request(&peer, Kind::Digests, &(), self.0.config.timeout).await;
             let theirs: Vec<Digest> = match answer {
                 Ok(theirs) => theirs,
                 Err(error) => {

@@ -6,12 +6,12 @@ use serde::Serialize;
 
 use super::{
     SNAPSHOT_BYTES_MAX, StateMachine,
+    dial::ByteStream,
     messages::{
         AppendOutcome, AppendReply, SnapshotHead, SnapshotResponse, To, TransferRejection,
         TransferRequest, VoteRequest, VoteResponse,
     },
     mutex::lock,
-    network::ByteStream,
     node::{Inner, RaftNode},
     types::{NodeId, Snapshot, SnapshotBytes, Vote},
     wire::{AppendCall, Kind, bad, decode_append, read_frame, write_frame},

@@ -21,6 +21,7 @@ use tokio::{
 
 use super::{
     Error, FORMAT_MIN, REJOIN_ADVICE, StateMachine,
+    dial::Dial,
     disk::{Disk, PRIVATE, private_dir, sync_dir},
     formats,
     keys::Keys,
@@ -28,8 +29,9 @@ use super::{
     lease::{VOTE_HOLD_MAX, VoteHolds},
     log::{Log, Options},
     mutex::lock,
-    network::{Addresses, Dial, Network},
+    network::Network,
     node::{Inner, RETRY, RaftNode, stopped},
+    pool::ConnectionPool,
     renewal,
     snapshot::Snapshots,
     state_machine::{AppliedIndex, Digests, Driver, Refusal},
@@ -86,10 +88,9 @@ impl<M: StateMachine> RaftNode<M> {
         let driver =
             Driver::new(machine, snapshots.clone(), digests.clone(), progress, refusal.clone())
                 .map_err(Error::io("cannot restore the latest snapshot"))?;
-        let addresses = Addresses::default();
+        let pool = Arc::new(ConnectionPool::new(dial));
         let holds = VoteHolds::default();
-        let network =
-            Network { dial: dial.clone(), addresses: addresses.clone(), holds: holds.clone() };
+        let network = Network { pool: pool.clone(), holds: holds.clone() };
         let raft = Raft::new(id, Arc::new(raft_config), network, log.clone(), driver);
         let raft = raft.await.map_err(|error| match refusal.get() {
             Some(why) => Error::Refused(why.clone()),
@@ -106,7 +107,7 @@ impl<M: StateMachine> RaftNode<M> {
             log,
             snapshots,
             digests,
-            dial,
+            pool,
             role,
             applied,
             room,
@@ -122,7 +123,7 @@ impl<M: StateMachine> RaftNode<M> {
             tasks,
         };
         let node = Self(Arc::new(inner));
-        node.watch(role_sender, addresses);
+        node.watch(role_sender);
         if node.0.alone() && node.0.log.healing().is_none() {
             // No other server can stand for election, so there is no need to wait for one.
             node.0.raft.trigger().elect(false).await.map_err(stopped)?;
@@ -132,7 +133,7 @@ impl<M: StateMachine> RaftNode<M> {
 
     /// Keeps the role and addresses up to date, requests a snapshot when the log has grown by
     /// enough bytes, and detects when lost entries have been recovered.
-    fn watch(&self, role: watch::Sender<Role>, addresses: Addresses) {
+    fn watch(&self, role: watch::Sender<Role>) {
         let node = Arc::downgrade(&self.0);
         let mut server = self.0.raft.server_metrics();
         let roles = supervisor::spawn(async move {
@@ -143,7 +144,7 @@ impl<M: StateMachine> RaftNode<M> {
                     (metrics.vote.leader_id.term, metrics.current_leader)
                 };
                 let members = node.members();
-                *lock(&addresses) = members.iter().map(|m| (m.id, m.address.clone())).collect();
+                node.0.pool.set_members(&members);
                 let known = members.into_iter().find(|m| Some(m.id) == leader);
                 let is_leader = leader == Some(node.0.id);
                 let now = Role { leader: known, term, is_leader };

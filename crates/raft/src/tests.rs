@@ -2,6 +2,7 @@
 //! server ends with the same state. Real files, real TCP; the disk fails on request.
 
 mod cluster;
+mod distance;
 mod faults;
 mod keys;
 mod storage;

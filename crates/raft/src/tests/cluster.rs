@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use super::{
-    super::{Config, ProposeError, RaftNode, Role, StateMachine, TcpDial},
+    super::{Config, Dial, ProposeError, RaftNode, Role, StateMachine, TcpDial},
     Ledger,
 };
 
@@ -53,6 +53,16 @@ impl Server {
         address: &str,
         change: impl FnOnce(&mut Config),
     ) -> Self {
+        Self::start_on(Arc::new(TcpDial), machine, dir, address, change).await
+    }
+
+    pub(super) async fn start_on(
+        dial: Arc<dyn Dial>,
+        machine: Ledger,
+        dir: &Path,
+        address: &str,
+        change: impl FnOnce(&mut Config),
+    ) -> Self {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().unwrap();
         let listener = bind(address).await.into_std().unwrap();
@@ -61,7 +71,7 @@ impl Server {
         change(&mut config);
         let (start, serve) = (config.clone(), runtime.handle().clone());
         let started = runtime.spawn(async move {
-            let node = RaftNode::start(start, machine, Arc::new(TcpDial)).await.unwrap();
+            let node = RaftNode::start(start, machine, dial).await.unwrap();
             let listener = TcpListener::from_std(listener).unwrap();
             let serving = node.clone();
             serve.spawn(async move {
@@ -216,7 +226,7 @@ async fn a_restarted_server_answers_no_vote_until_every_lease_has_ended() {
     use super::super::{
         lease::VOTE_HOLD_MAX,
         messages::{To, VoteRequest, VoteResponse},
-        network::Connection,
+        pool::ConnectionPool,
         types::{Types, Vote},
         wire::Kind,
     };
@@ -231,8 +241,8 @@ async fn a_restarted_server_answers_no_vote_until_every_lease_has_ended() {
     let request =
         VoteRequest::from(openraft::raft::VoteRequest::<Types>::new(Vote::new(99, 7), None));
     let request = To { to: Some(member.id), request };
-    let mut connection = Connection::new(Arc::new(TcpDial), &member);
-    let answer = connection.request(Kind::PreVote, &request, PATIENCE).await;
+    let pool = ConnectionPool::new(Arc::new(TcpDial));
+    let answer = pool.request(&member, Kind::PreVote, &request, PATIENCE).await;
     let answer: VoteResponse = answer.unwrap();
     assert!(!answer.vote_granted, "the candidate lacks entries");
     assert!(restart.elapsed() >= VOTE_HOLD_MAX);
