@@ -47,7 +47,7 @@ impl From<daemon::Error> for Error {
             E::InvalidInput(_) => Self::yours(text),
             E::Unreachable { .. } => Self::ours(text)
                 .hint("check that the address is correct and that the server is running"),
-            E::Refused { is_client_error: true, .. } => Self::no(text),
+            E::Refused { status, .. } if status.is_client_error() => Self::no(text),
             E::NoTokenKey => Self::no(text).hint("upgrade the cluster's servers first"),
             E::Refused { .. }
             | E::TooManyRedirects

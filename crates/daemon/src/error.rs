@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use axum::http::StatusCode;
 use pki::HttpRequestError;
 
 /// Why a machine could not join, renew its certificate, or use its files.
@@ -28,8 +29,8 @@ pub enum Error {
         address: String,
         /// The server's reason.
         message: String,
-        /// Whether the status was 4xx.
-        is_client_error: bool,
+        /// The status.
+        status: StatusCode,
     },
     /// Each server redirected the request to another.
     #[error("the servers do not agree on a leader; try again")]
@@ -69,6 +70,17 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the same request may succeed later, as after an election.
+    pub(crate) fn is_temporary(&self) -> bool {
+        match self {
+            Self::Unreachable { .. } | Self::TooManyRedirects => true,
+            Self::Refused { status, .. } => {
+                status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
+            }
+            _ => false,
+        }
+    }
+
     pub(crate) fn file(path: &Path, cause: impl std::fmt::Display) -> Self {
         Self::File { path: path.to_owned(), message: cause.to_string() }
     }

@@ -132,6 +132,7 @@ impl Components {
             source: config.source.clone(),
             age_key: source::age_text(&config.source)?,
             settings: settings.clone(),
+            redeeming: tokio::sync::Mutex::default(),
         };
         let apiserver::Routers { tls, plain } = apiserver::routers(self.backend.clone());
         let forwarded = forward::router(store.clone(), main_source.clone(), nudge.clone())

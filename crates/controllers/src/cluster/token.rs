@@ -23,6 +23,13 @@ pub(crate) const NAMESPACE: &str = "kube-system";
 pub const JOINS_LEFT: &str = "mainstay-joins-left";
 /// The field with the mark of a server token; a node token has a hash instead.
 pub const SERVER_MARK: &str = "mainstay-server-mark";
+/// The field with the latest joins, one on each line: a digest of the request, and its time.
+const RECENT_JOINS: &str = "mainstay-recent-joins";
+
+/// How long a host that missed the response can repeat its request. It tries for two minutes.
+const REPEAT_SECONDS_MAX: i64 = 300;
+/// Maximum number of recent joins of a token. Each join writes all of them to the Raft log.
+const RECENT_JOINS_MAX: usize = 256;
 
 /// The role in which a host joins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -156,16 +163,27 @@ fn store(token: &Token, expires: Timestamp, own: &[(&str, &str)]) -> Result<Comm
     Ok(put(Object::of(&secret)?, Expect::Absent))
 }
 
-/// The command that consumes one join of a token, for a host with this role. State rejects the
-/// command when another join used the token concurrently. `mark` is the mark that servers compute
-/// from the token.
+/// A host's use of a token.
+#[derive(Clone, Copy)]
+pub struct TokenUse<'a> {
+    /// The token.
+    pub token: &'a Token,
+    /// The mark that servers compute from the token.
+    pub mark: &'a str,
+    /// The role that the host wants.
+    pub role: Role,
+    /// What the host asks for, including its key. Equal requests count as one join.
+    pub request: &'a str,
+}
+
+/// The command that consumes one join of a token; `None` if this request has consumed one already.
+/// State rejects the command when another join used the token concurrently.
 pub fn redeem(
     view: &View,
-    token: &Token,
-    mark: &str,
-    role: Role,
+    usage: TokenUse<'_>,
     now: Timestamp,
-) -> Result<Command, TokenError> {
+) -> Result<Option<Command>, TokenError> {
+    let TokenUse { token, mark, role, request } = usage;
     let stored: &Secret = view.get(NAMESPACE, &token.name()).ok_or(TokenError::Unknown)?;
     let field = |name: &str| {
         let bytes = stored.data.as_ref().and_then(|d| d.get(name));
@@ -185,14 +203,27 @@ pub fn redeem(
     if expires.map_or(i64::MIN, |t| t.as_millisecond()) <= now.0 {
         return Err(TokenError::Expired);
     }
+    let digest = join_token::hash(request);
+    let recent = Vec::from_iter(field(RECENT_JOINS).lines().filter(|line| is_recent(line, now)));
+    if recent.iter().any(|line| line.starts_with(&digest)) {
+        return Ok(None);
+    }
     let left: u32 = field(JOINS_LEFT).parse().unwrap_or(0);
     let left = left.checked_sub(1).ok_or(TokenError::Used)?;
     let mut used = stored.clone();
     let data = used.data.get_or_insert_default();
     data.insert(JOINS_LEFT.to_owned(), ByteString(left.to_string().into_bytes()));
+    let this_join = format!("{digest} {}", now.0);
+    let recent = Vec::from_iter([&*this_join].into_iter().chain(recent).take(RECENT_JOINS_MAX));
+    data.insert(RECENT_JOINS.to_owned(), ByteString(recent.join("\n").into_bytes()));
     let revision = stored.metadata.resource_version.as_deref().and_then(|r| r.parse().ok());
     let expect = Expect::At(model::Revision(revision.unwrap_or_default()));
-    Ok(put(Object::of(&used).map_err(|_| TokenError::Unknown)?, expect))
+    Ok(Some(put(Object::of(&used).map_err(|_| TokenError::Unknown)?, expect)))
+}
+
+fn is_recent(join: &str, now: Timestamp) -> bool {
+    let at = join.split_once(' ').and_then(|(_, at)| at.parse().ok());
+    at.is_some_and(|at| now < Timestamp(at).plus_seconds(REPEAT_SECONDS_MAX))
 }
 
 fn put(object: Object, expect: Expect) -> Command {
@@ -213,18 +244,38 @@ mod tests {
         matches!(outcome, Outcome::Done(_))
     }
 
+    fn by_node<'a>(token: &'a Token, request: &'a str) -> TokenUse<'a> {
+        TokenUse { token, mark: "", role: Role::Node, request }
+    }
+
+    #[test]
+    fn repeated_request_counts_as_one_join_for_a_limited_time() {
+        let mut state = State::default();
+        let token = Token::from_random([7; 22]);
+        assert!(apply(&mut state, 1, create(&token, 2, NOW.plus_seconds(3600)).unwrap()));
+        for (id, host) in [(2, "a"), (3, "b")] {
+            let command = redeem(state.view(), by_node(&token, host), NOW).unwrap().unwrap();
+            assert!(apply(&mut state, id, command));
+        }
+        let after =
+            |seconds, host| redeem(state.view(), by_node(&token, host), NOW.plus_seconds(seconds));
+        assert_eq!([after(120, "a"), after(120, "b")], [Ok(None), Ok(None)]);
+        assert_eq!(after(120, "c"), Err(TokenError::Used));
+        assert_eq!(after(REPEAT_SECONDS_MAX, "a"), Err(TokenError::Used));
+    }
+
     #[test]
     fn join_token_enforces_its_use_count_and_expiry() {
         let mut state = State::default();
         let token = Token::from_random([7; 22]);
         assert!(apply(&mut state, 1, create(&token, 1, NOW.plus_seconds(60)).unwrap()));
-        let redeem = |state: &State, now| redeem(state.view(), &token, "", Role::Node, now);
-        let first = redeem(&state, NOW).unwrap();
-        let at_the_same_moment = redeem(&state, NOW).unwrap();
+        let redeem = |state: &State, host, now| redeem(state.view(), by_node(&token, host), now);
+        let first = redeem(&state, "a", NOW).unwrap().unwrap();
+        let at_the_same_moment = redeem(&state, "b", NOW).unwrap().unwrap();
         assert!(apply(&mut state, 2, first));
         assert!(!apply(&mut state, 3, at_the_same_moment), "used twice at once");
-        assert_eq!(redeem(&state, NOW), Err(TokenError::Used));
-        assert_eq!(redeem(&state, NOW.plus_seconds(61)), Err(TokenError::Expired));
+        assert_eq!(redeem(&state, "b", NOW), Err(TokenError::Used));
+        assert_eq!(redeem(&state, "b", NOW.plus_seconds(61)), Err(TokenError::Expired));
     }
 
     /// Reading the Secrets in `kube-system` must not be enough to join, and a server upgrade must
@@ -241,7 +292,7 @@ mod tests {
         let data = stored.data.as_ref().unwrap();
         assert!(!data.values().any(|v| String::from_utf8_lossy(&v.0).contains(&new.secret)));
         for token in [&new, &old] {
-            assert!(redeem(state.view(), token, "", Role::Node, NOW).is_ok());
+            assert!(redeem(state.view(), by_node(token, "a"), NOW).is_ok());
         }
     }
 
@@ -254,7 +305,9 @@ mod tests {
         let until = NOW.plus_seconds(60);
         assert!(apply(&mut state, 1, create(&node, 5, until).unwrap()));
         assert!(apply(&mut state, 2, create_for_server(&server, "mark", until).unwrap()));
-        let ask = |token, mark, role| redeem(state.view(), token, mark, role, NOW).map(drop);
+        let ask = |token, mark, role| {
+            redeem(state.view(), TokenUse { token, mark, role, request: "a" }, NOW).map(drop)
+        };
         assert_eq!(ask(&node, "mark", Role::Server), Err(TokenError::ForNodes));
         assert_eq!(ask(&node, "mark", Role::Node), Ok(()));
         assert_eq!(ask(&server, "mark", Role::Node), Err(TokenError::ForServers));
@@ -275,7 +328,7 @@ mod tests {
         assert!(apply(&mut state, 1, create(&token, 1, NOW.plus_seconds(60)).unwrap()));
         for other in ["abcdef.0123456789abcdee", "abcdeg.0123456789abcdef"] {
             let other = Token::parse(other).unwrap();
-            let found = redeem(state.view(), &other, "", Role::Node, NOW);
+            let found = redeem(state.view(), by_node(&other, "a"), NOW);
             assert_eq!(found, Err(TokenError::Unknown));
         }
         for bad in

@@ -6,7 +6,8 @@ use std::{sync::Arc, time::Duration};
 use pki::{HttpRequestError, RequestLimits};
 use rustls::ClientConfig;
 use serde::{Serialize, de::DeserializeOwned};
-use server::LEADER_HEADER;
+use server::{JoinRequest, JoinResponse, LEADER_HEADER, MemberRequest};
+use tokio::time::Instant;
 
 use crate::error::Error;
 
@@ -17,6 +18,18 @@ const LIMITS: RequestLimits = RequestLimits {
     answer: Duration::from_secs(300),
     bytes: 1 << 20,
 };
+
+/// The limits for a certificate. A leader whose host fails never closes the connection.
+const JOIN_LIMITS: RequestLimits = RequestLimits { answer: Duration::from_secs(30), ..LIMITS };
+
+/// How long a host keeps trying while the servers elect a leader or are busy.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// The same if no server was ever reached: enough for a restart, and short for a wrong address.
+const UNREACHED_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// The pause between two attempts.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Maximum number of redirects to another server.
 const HOPS_MAX: usize = 4;
@@ -46,10 +59,65 @@ impl JoinClient {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, Error> {
+        self.post_to_leader(path, body, LIMITS).await
+    }
+
+    /// Requests a certificate. The servers count a repeated request as one join.
+    pub(super) async fn join(
+        &self,
+        path: &str,
+        request: &JoinRequest,
+    ) -> Result<JoinResponse, Error> {
+        self.post_with_retries(path, request, JOIN_LIMITS).await
+    }
+
+    /// Requests Raft membership, and returns the members. A repeated request continues the first.
+    pub(super) async fn add_member(&self, request: &MemberRequest) -> Result<Vec<String>, Error> {
+        self.post_with_retries("/mainstay/v1/members", request, LIMITS).await
+    }
+
+    async fn post_with_retries<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+        limits: RequestLimits,
+    ) -> Result<T, Error> {
+        let mut first_failure = None;
+        let mut time_max = UNREACHED_TIME_MAX;
+        loop {
+            let error = match self.post_to_leader(path, body, limits).await {
+                Err(error) if error.is_temporary() => error,
+                result => return result,
+            };
+            if self.was_reached(&error) {
+                time_max = RETRY_TIME_MAX;
+            }
+            if first_failure.get_or_insert_with(Instant::now).elapsed() >= time_max {
+                return Err(error);
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    fn was_reached(&self, error: &Error) -> bool {
+        match error {
+            Error::Unreachable { address, cause: HttpRequestError::Unreachable(_) } => {
+                *address != self.address
+            }
+            _ => true,
+        }
+    }
+
+    async fn post_to_leader<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+        limits: RequestLimits,
+    ) -> Result<T, Error> {
         let body = serde_json::to_vec(body)?;
         let mut address = self.address.clone();
         for _ in 0..HOPS_MAX {
-            match self.once(&address, path, body.clone()).await? {
+            match self.once(&address, path, body.clone(), limits).await? {
                 Answer::Body(bytes) => {
                     return serde_json::from_slice(&bytes).map_err(Error::InvalidAnswer);
                 }
@@ -59,7 +127,13 @@ impl JoinClient {
         Err(Error::TooManyRedirects)
     }
 
-    async fn once(&self, address: &str, path: &str, body: Vec<u8>) -> Result<Answer, Error> {
+    async fn once(
+        &self,
+        address: &str,
+        path: &str,
+        body: Vec<u8>,
+        limits: RequestLimits,
+    ) -> Result<Answer, Error> {
         let unreachable = |e: HttpRequestError| match e {
             HttpRequestError::Malformed(_) => Error::InvalidInput(e.to_string()),
             // The prefix under which rustls passes on the pinned verifier's own message.
@@ -72,7 +146,7 @@ impl JoinClient {
                 Error::Unreachable { address: address.to_owned(), cause: e }
             }
         };
-        let answer = pki::post(self.tls.clone(), address, path, body, LIMITS).await;
+        let answer = pki::post(self.tls.clone(), address, path, body, limits).await;
         let answer = answer.map_err(unreachable)?;
         if let Some(leader) = answer.headers.get(LEADER_HEADER).and_then(|v| v.to_str().ok()) {
             return Ok(Answer::Redirect(leader.to_owned()));
@@ -84,11 +158,7 @@ impl JoinClient {
         }
         let refusal: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let message = refusal["message"].as_str().unwrap_or("no reason was given");
-        Err(Error::Refused {
-            address: address.to_owned(),
-            message: message.to_owned(),
-            is_client_error: status.is_client_error(),
-        })
+        Err(Error::Refused { address: address.to_owned(), message: message.to_owned(), status })
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use config::AgentConfig;
 use model::NodeName;
 use pki::{CertifiedKey, KeyFiles, Request};
-use server::{JoinRequest, JoinResponse, JoinRole, PKI, join_path};
+use server::{JoinRequest, JoinRole, PKI, join_path};
 
 use super::{JoinCredentials, client::JoinClient};
 use crate::{
@@ -32,7 +32,7 @@ pub async fn join(
         role: JoinRole::Node(node.clone()),
     };
     let path = join_path(&host::machine_id(), replace);
-    let answer: JoinResponse = JoinClient::pinned(server, ca_hash)?.post(&path, &body).await?;
+    let answer = JoinClient::pinned(server, ca_hash)?.join(&path, &body).await?;
     host::create_private_dir(dir)?;
     config.node = Some(node.to_string());
     for address in answer.servers {

@@ -5,7 +5,7 @@ use std::path::Path;
 use config::ServerConfig;
 use pki::{Ca, CertifiedKey, KeyFiles, Request, TokenKey};
 use serde::{Deserialize, Serialize};
-use server::{JoinRequest, JoinResponse, JoinRole, MemberRequest, PKI, Server, join_settings};
+use server::{JoinRequest, JoinRole, MemberRequest, PKI, Server, join_settings};
 
 use super::{JoinCredentials, client::JoinClient};
 use crate::{
@@ -43,8 +43,7 @@ pub async fn join(
         csr: request.csr.clone(),
         role: JoinRole::Server(names),
     };
-    let answer: JoinResponse =
-        JoinClient::pinned(server, ca_hash)?.post("/mainstay/v1/join", &body).await?;
+    let answer = JoinClient::pinned(server, ca_hash)?.join("/mainstay/v1/join", &body).await?;
     let key = answer.ca_key.ok_or(Error::NoCaKey)?;
     let ca = Ca::from_pem(&answer.ca_certificate, &key)?;
     let token_key = answer.token_key.ok_or(Error::NoTokenKey)?;
@@ -93,7 +92,7 @@ pub async fn become_member(
         address: advertised(config),
         replaces: joining.replaces,
     };
-    let members: Vec<String> = client.post("/mainstay/v1/members", &request).await?;
+    let members = client.add_member(&request).await?;
     tracing::info!(
         event = "member",
         members = members.join(" "),

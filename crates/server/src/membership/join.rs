@@ -18,15 +18,15 @@ use axum::{
 use config::{ClusterSettings, SourceConfig};
 use controllers::cluster::{
     name_conflict,
-    token::{Role, Token, create, create_for_server, redeem},
+    token::{Role, Token, TokenUse, create, create_for_server, redeem},
 };
 use model::NodeName;
 use pki::Leaf;
 use raft::ProposeError;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use state::{ClusterConfig, Outcome};
-use tokio::sync::watch;
+use state::{ClusterConfig, Command, Outcome, Refusal};
+use tokio::sync::{Mutex, watch};
 
 use super::members;
 use crate::{
@@ -181,6 +181,8 @@ pub(crate) struct Joins {
     pub(crate) age_key: Option<String>,
     /// The configuration of this server, for backups and for servers that join.
     pub(crate) settings: Arc<Settings>,
+    /// Held while a token is written, so that parallel joins take turns instead of conflicting.
+    pub(crate) redeeming: Mutex<()>,
 }
 
 /// The routes of joining; to be merged into the API's.
@@ -301,11 +303,8 @@ impl Joins {
             JoinRole::Node(node) => (node_leaf(node)?, Role::Node),
             JoinRole::Server(names) => (server_leaf(names, view.config()), Role::Server),
         };
-        let (keys, now) = (self.keys.borrow().clone(), clock::now());
-        // The token may be older than the CA that signs now.
-        let marks = [&keys.ca, &keys.server_ca].map(|ca| ca.mark(&token.reveal()));
-        let [command, older] = marks.map(|mark| redeem(&view, token, &mark, role, now));
-        let command = command.or(older).map_err(JoinRejection::forbidden)?;
+        let keys = self.keys.borrow().clone();
+        self.redemption(token, role, request)?;
         if let JoinRole::Node(node) = &request.role {
             self.is_no_server(node, from)?;
             if !joiner.replace {
@@ -321,15 +320,56 @@ impl Joins {
             Role::Server => &keys.server_ca,
         };
         let certificate = ca.sign(&request.csr, &leaf, issue_at).map_err(|e| malformed(&e))?;
-        let outcomes = self.store.forward(vec![command]).await?;
-        if let Some(Outcome::Refused(_)) = outcomes.first() {
-            return Err(JoinRejection::forbidden(controllers::cluster::token::TokenError::Used));
-        }
+        self.redeem(token, role, request).await?;
         let who = match &request.role {
             JoinRole::Node(node) => format!("node {node}"),
             JoinRole::Server(names) => format!("a server ({})", names.join(", ")),
         };
         Ok((who, self.answer(certificate, role == Role::Server)))
+    }
+
+    /// Checks the token, and returns the command that counts this join unless it is counted.
+    fn redemption(
+        &self,
+        token: &Token,
+        role: Role,
+        request: &JoinRequest,
+    ) -> Result<Option<Command>, JoinRejection> {
+        let view = self.store.view();
+        // A node that was deleted must not return by repeating its request.
+        let deleted_at = match &request.role {
+            JoinRole::Node(node) => deleted_nodes::deleted_at(&view, node),
+            JoinRole::Server(_) => None,
+        };
+        let request = &json!([request.csr, request.role, deleted_at]).to_string();
+        let keys = self.keys.borrow().clone();
+        // The token may be older than the CA that signs now.
+        let [current, older] = [&keys.ca, &keys.server_ca].map(|ca| {
+            let mark = &ca.mark(&token.reveal());
+            redeem(&view, TokenUse { token, mark, role, request }, clock::now())
+        });
+        current.or(older).map_err(JoinRejection::forbidden)
+    }
+
+    /// Counts this join. A conflict means that another server has counted one, so the attempts end
+    /// with the token's joins at the latest.
+    async fn redeem(
+        &self,
+        token: &Token,
+        role: Role,
+        request: &JoinRequest,
+    ) -> Result<(), JoinRejection> {
+        let _turn = self.redeeming.lock().await;
+        while let Some(command) = self.redemption(token, role, request)? {
+            match self.store.forward(vec![command]).await?.pop() {
+                Some(Outcome::Refused(Refusal::Conflict { .. })) => {
+                    self.store.barrier().await.map_err(unavailable)?
+                }
+                Some(Outcome::Refused(refusal)) => return Err(unavailable(refusal)),
+                _ => break,
+            }
+        }
+        Ok(())
     }
 
     /// Rejects a name that clients use to reach a server: the node's certificate would be valid for
