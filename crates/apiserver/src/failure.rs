@@ -26,6 +26,9 @@ pub struct Failure {
     pub details: Option<Box<Details>>,
     /// The token with which the client can continue an expired list.
     pub continue_token: Option<Box<str>>,
+    /// Whether the write failed only because another one came first, so that the server can repeat
+    /// it. Clients do not see this.
+    pub is_lost_race: bool,
 }
 
 /// Machine-readable details about the object affected by a failure.
@@ -79,7 +82,15 @@ impl Failure {
     /// A failure with any status and reason.
     pub fn of(code: StatusCode, reason: &'static str, message: impl Into<String>) -> Self {
         let (problems, details, continue_token) = (Vec::new(), None, None);
-        Self { code, reason, message: message.into(), problems, details, continue_token }
+        Self {
+            code,
+            reason,
+            message: message.into(),
+            problems,
+            details,
+            continue_token,
+            is_lost_race: false,
+        }
     }
 
     /// The request cannot be understood.

@@ -17,9 +17,8 @@ use super::{
     body, commit, conversion,
     options::{self, Filter},
     propose::{self, WriteResult},
-    warning,
-    write::TRIES_MAX,
-    write_path,
+    retry::ConflictRetries,
+    warning, write_path,
 };
 use crate::{
     Api, Failure,
@@ -277,20 +276,20 @@ pub(super) async fn delete(
     options: &DeleteOptions,
 ) -> Result<WriteResult, Failure> {
     let mut result = delete_once(api, ask, view, live, options).await;
-    for _ in 1..TRIES_MAX {
-        let is_moved = |failure: &Failure| {
-            failure.code == StatusCode::CONFLICT && !commit::is_real_conflict(failure)
-        };
-        // A client that names a version wants to delete only this version.
-        if options.version.is_some() || !result.as_ref().is_err_and(is_moved) {
-            break;
+    let mut retries = ConflictRetries::default();
+    loop {
+        match result {
+            // A client that names a version wants to delete only this version.
+            Err(failure) if failure.code == StatusCode::CONFLICT && options.version.is_none() => {
+                retries.after(api, failure).await?
+            }
+            result => return result,
         }
         let view = api.view();
         let now = view.object(live.key()).filter(|now| now.uid() == live.uid());
         let now = now.ok_or_else(|| Failure::no_object(&ask.info, &live.key().name))?;
         result = delete_once(api, ask, &view, now, options).await;
     }
-    result
 }
 
 async fn delete_once(

@@ -49,6 +49,7 @@ mod preview;
 mod propose;
 mod read;
 mod refusal;
+mod retry;
 mod running;
 mod sub;
 mod table;

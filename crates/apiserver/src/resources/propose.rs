@@ -72,7 +72,11 @@ fn attempt(
 fn done(info: &KindInfo, key: &Key, outcomes: Vec<Outcome>) -> Result<Revision, Failure> {
     match outcomes.into_iter().next() {
         Some(Outcome::Done(revision)) => Ok(revision),
-        Some(Outcome::Refused(refusal)) => Err(refused(info, key, refusal)),
+        Some(Outcome::Refused(refusal)) => {
+            let is_lost_race =
+                matches!(refusal, Refusal::Conflict { .. } | Refusal::Outdated { .. });
+            Err(Failure { is_lost_race, ..refused(info, key, refusal) })
+        }
         None => Err(Failure::internal("the Raft log returned no result")),
     }
 }

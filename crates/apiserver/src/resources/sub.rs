@@ -14,7 +14,9 @@ use super::{
     delete::{DeleteOptions, behind_git},
     managed_fields,
     options::WriteOptions,
-    patching, propose, read, running, token, warning, write, write_path,
+    patching, propose, read,
+    retry::ConflictRetries,
+    running, token, warning, write, write_path,
 };
 use crate::{
     Api, Failure,
@@ -24,10 +26,6 @@ use crate::{
         refusal::{failure, not_admitted},
     },
 };
-
-/// Maximum attempts for an eviction that conflicts with other writes: each attempt reads the latest
-/// state.
-const TRIES_MAX: usize = 10;
 
 /// Handles a request for a subresource.
 pub(super) async fn serve(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
@@ -327,15 +325,15 @@ async fn evict(api: &Api, ask: &ParsedRequest) -> Result<Response, Failure> {
     }
     let delete_options = DeleteOptions::read(&value["deleteOptions"])?;
     let dry_run = options.dry_run || delete_options.dry_run();
-    for _ in 1..TRIES_MAX {
+    let mut retries = ConflictRetries::default();
+    loop {
         match evict_once(api, ask, &delete_options, dry_run).await {
             // Another eviction spent from the same budget, or the node reported the pod: both are
             // read again.
-            Err(failure) if failure.reason == "Conflict" => api.backend.barrier().await?,
+            Err(failure) if failure.reason == "Conflict" => retries.after(api, failure).await?,
             result => return result.map(|()| evicted(&shape)),
         }
     }
-    evict_once(api, ask, &delete_options, dry_run).await.map(|()| evicted(&shape))
 }
 
 fn evicted(shape: &Shape) -> Response {

@@ -18,13 +18,8 @@ use crate::{
     authz,
     failure::{Cause, Details},
     patch::{Patch, Schema},
-    resources::{refusal::not_admitted, warning::warned},
+    resources::{refusal::not_admitted, retry::ConflictRetries, warning::warned},
 };
-
-/// Maximum attempts for a write without a version while other writes change the object
-/// concurrently. Each attempt uses the latest version; if all fail, another client is writing
-/// continuously.
-pub(super) const TRIES_MAX: usize = 5;
 
 /// Maximum length of the prefix of a generated name: 63 minus the five random characters.
 const PREFIX_MAX: usize = 58;
@@ -42,17 +37,19 @@ pub(super) async fn create(api: &Api, ask: &ParsedRequest) -> Result<Response, F
     body::identify(ask, &mut value)?;
     set_namespace(ask, &mut value)?;
     let named = value["metadata"]["name"].as_str().is_some_and(|name| !name.is_empty());
-    for _ in 1..TRIES_MAX {
+    let mut retries = ConflictRetries::default();
+    loop {
         let wanted = with_name(api, value.clone());
         match created(api, ask, &shape, options, wanted, &field_warnings).await {
             // The generated name is taken: try another name.
-            Err(failure) if !named && failure.reason == "AlreadyExists" => {}
+            Err(failure) if !named && failure.reason == "AlreadyExists" => {
+                retries.after(api, failure).await?
+            }
             // Another write charged the quota concurrently: recompute.
-            Err(failure) if failure.reason == "Conflict" => {}
+            Err(failure) if failure.reason == "Conflict" => retries.after(api, failure).await?,
             result => return result,
         }
     }
-    created(api, ask, &shape, options, with_name(api, value), &field_warnings).await
 }
 
 /// A custom kind whose definition is being deleted accepts no new objects.
@@ -444,9 +441,8 @@ pub(super) async fn replaced(
     part: Part,
     wanted: &mut (dyn FnMut(&Object) -> Result<Value, Failure> + Send),
 ) -> Result<(WriteResult, Vec<FieldError>), Failure> {
-    let mut tries = 0;
+    let mut retries = ConflictRetries::default();
     loop {
-        tries += 1;
         let view = api.view();
         let stored = view.object(&ask.key());
         let stored = stored.ok_or_else(|| Failure::no_object(&ask.info, &ask.resource.name))?;
@@ -464,11 +460,10 @@ pub(super) async fn replaced(
         }
         let result = replace_once(api, ask, options, part, &view, live, value).await;
         match result {
-            Err(failure)
-                if failure.reason == "Conflict"
-                    && !named
-                    && tries < TRIES_MAX
-                    && !commit::is_real_conflict(&failure) => {}
+            // The race may have been for a quota. If not, the next attempt rejects a named version.
+            Err(failure) if failure.is_lost_race || failure.reason == "Conflict" && !named => {
+                retries.after(api, failure).await?
+            }
             result => return result,
         }
     }
