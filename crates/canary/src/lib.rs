@@ -12,13 +12,16 @@ mod release;
 pub mod settings;
 #[cfg(test)]
 mod tests;
+pub mod unreadable;
 pub mod versions;
 
 pub use kinds::canary::{
     CanaryAction as Action, CanaryPhase as Phase, CanaryStrategy as Strategy, Version,
 };
 
-pub use self::release::{Member, Release, active, changed, is_record, of_deployment, records};
+pub use self::release::{
+    Member, RecordError, Release, active, changed, is_record, of_deployment, records,
+};
 
 /// The reason of a Deployment whose release is in progress.
 pub const IN_PROGRESS: &str = "Canary";

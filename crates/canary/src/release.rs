@@ -108,15 +108,23 @@ impl Release {
         }
     }
 
-    /// The release in a stored record.
+    /// The release in a stored record. [`crate::unreadable`] has the records that yield none.
     pub fn of(record: &Object) -> Option<&Self> {
-        let parse = |record: &Object| -> Option<Self> {
-            let text = record.view::<ConfigMap>()?.data.as_ref()?.get(DATA_KEY)?;
-            serde_json::from_str(text)
-                .ok()
-                .filter(|release: &Self| release.name == record.key().name)
+        Self::read(record)?.as_ref().ok()
+    }
+
+    /// The content of a record; `None` for other objects.
+    pub fn read(record: &Object) -> Option<&Result<Self, RecordError>> {
+        let parse = |record: &Object| {
+            let text = record.view::<ConfigMap>().and_then(|map| map.data.as_ref()?.get(DATA_KEY));
+            let release: Self = serde_json::from_str(text.ok_or(RecordError::Empty)?)?;
+            if release.name == record.key().name {
+                Ok(release)
+            } else {
+                Err(RecordError::WrongName)
+            }
         };
-        is_record(record.key()).then(|| record.gist(parse))??.as_ref()
+        is_record(record.key()).then(|| record.gist(parse))?
     }
 
     /// The record.
@@ -153,26 +161,47 @@ impl Release {
     }
 
     /// The record for such a file.
-    pub fn import(file: &[u8]) -> Option<Object> {
-        let release = Self { is_restored: true, ..serde_json::from_slice(file).ok()? };
-        let id = release.name.strip_prefix(PREFIX)?;
-        (id.len() == 16 && id.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')))
-            .then(|| release.to_object())
+    pub fn import(file: &[u8]) -> Result<Object, RecordError> {
+        let release = Self { is_restored: true, ..serde_json::from_slice(file)? };
+        is_record_name(&release.name).then(|| release.to_object()).ok_or(RecordError::WrongName)
     }
+}
+
+/// Why the record of a release cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum RecordError {
+    /// The ConfigMap lacks the release.
+    #[error("it has no {DATA_KEY}")]
+    Empty,
+    /// The JSON is damaged, or in a format that this version does not know.
+    #[error("{0}")]
+    Malformed(#[from] serde_json::Error),
+    /// The release is not the one that the record is named after.
+    #[error("it has the wrong name")]
+    WrongName,
+}
+
+fn is_record_name(name: &str) -> bool {
+    let is_hex = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    name.strip_prefix(PREFIX).is_some_and(|id| id.len() == 16 && id.bytes().all(is_hex))
 }
 
 /// Whether a key is that of a record.
 pub fn is_record(key: &Key) -> bool {
-    key.name.starts_with(PREFIX) && key.namespace == NAMESPACE && key.is::<ConfigMap>()
+    is_record_name(&key.name) && key.namespace == NAMESPACE && key.is::<ConfigMap>()
 }
 
-/// All records, including restored ones.
-pub fn records(view: &View) -> impl Iterator<Item = (&Object, &Release)> {
-    let all = view.of_kind(&GroupKind::of::<ConfigMap>(), Some(NAMESPACE));
-    let own = all
+/// The ConfigMaps of all records, readable or not.
+pub(crate) fn stored(view: &View) -> impl Iterator<Item = &Object> {
+    view.of_kind(&GroupKind::of::<ConfigMap>(), Some(NAMESPACE))
         .skip_while(|one| one.key().name.as_str() < PREFIX)
-        .take_while(|one| is_record(one.key()));
-    own.filter_map(|record| Some((record, Release::of(record)?)))
+        .take_while(|one| one.key().name.starts_with(PREFIX))
+        .filter(|one| is_record(one.key()))
+}
+
+/// All readable records, including restored ones.
+pub fn records(view: &View) -> impl Iterator<Item = (&Object, &Release)> {
+    stored(view).filter_map(|record| Some((record, Release::of(record)?)))
 }
 
 /// The releases that are in effect.
@@ -189,7 +218,11 @@ pub fn of_deployment<'a>(view: &'a View, key: &Key) -> Option<(&'a Release, &'a 
 }
 
 /// The Deployments that the change of a record concerns.
-pub fn changed(change: &Change) -> BTreeSet<Key> {
+pub fn changed(change: &Change, view: &View) -> BTreeSet<Key> {
+    if change.old.iter().chain(&change.new).filter_map(Release::read).any(Result::is_err) {
+        let all = view.of_kind(&GroupKind::of::<Deployment>(), None);
+        return all.map(|deployment| deployment.key().clone()).collect();
+    }
     let releases = change.old.iter().chain(&change.new).filter_map(Release::of);
     let names = releases
         .flat_map(|release| &release.status.deployments)

@@ -33,6 +33,16 @@ pub enum Error {
     /// A webhook that must review an object of the commit does not respond.
     #[error("{0}")]
     Webhook(Problem),
+    /// A rebuild cannot read the record of a Helm release or a canary on the status branch.
+    #[error(
+        "cannot read {file} on the status branch ({cause}): restore it from the branch's history, or remove it to continue without its generated values or its canary"
+    )]
+    UnreadableRecord {
+        /// The path of the record.
+        file: String,
+        /// What is wrong with it.
+        cause: String,
+    },
     /// The applied commit cannot be rendered again.
     #[error("{0}")]
     Back(String),
@@ -57,6 +67,7 @@ pub(crate) fn reason_of(error: &Error) -> &'static str {
         Error::Git(git::Error::Corrupt { .. }) => "Corrupt",
         Error::Git(git::Error::Oversized { .. }) => "TooLarge",
         Error::Git(_) => "GitFailed",
+        Error::UnreadableRecord { .. } => "RecordUnreadable",
         Error::Webhook(_) => "WebhookFailed",
         _ => "NotRecorded",
     }

@@ -13,6 +13,7 @@ mod network;
 mod node;
 mod ownership;
 pub mod pod;
+mod record;
 mod release;
 mod replicas;
 mod value;
@@ -46,7 +47,7 @@ pub fn of(view: &View, object: &Object) -> Health {
     let (key, own) = (object.key(), of_status(object));
     if kinds::is_workload(key) {
         workload::with_pods(view, object, own)
-    } else if let Some(fault) = access_fault(view, object) {
+    } else if let Some(fault) = access_fault(view, object).or_else(|| record::fault(object)) {
         fault
     } else if !own.settled {
         own

@@ -6,7 +6,7 @@ use state::View;
 
 use crate::{
     cause::{self, cause},
-    job, pod, release,
+    job, pod, record, release,
     replicas::Replicas,
     value::{Health, Shortfall},
 };
@@ -27,7 +27,13 @@ pub fn shortfall(view: &View, object: &Object) -> Option<Shortfall> {
             Some((one, _)) => {
                 release::shortfall(view, one, object, replicas.shortfall(cause), cause)
             }
-            None => replicas.shortfall(cause),
+            None => {
+                let own = replicas.shortfall(cause);
+                let unavailable_since = own.as_ref().and_then(|own| own.unavailable_since);
+                record::hold(view, object)
+                    .map(|hold| Shortfall { unavailable_since, ..hold })
+                    .or(own)
+            }
         },
         None => match object.view::<Job>() {
             Some(job) => job::shortfall(job, cause),
@@ -74,6 +80,10 @@ pub(crate) fn of_status(object: &Object) -> Option<Health> {
 pub(crate) fn with_pods(view: &View, object: &Object, own: Health) -> Health {
     if let Some(pod) = object.view::<Pod>() {
         return of_single_pod(pod, own);
+    }
+    if let Some(Shortfall { text, .. }) = record::hold(view, object) {
+        let reason = record::UNREADABLE.to_owned();
+        return Health { settled: false, is_faulty: true, reason, message: text, ..own };
     }
     let own = match canary::of_deployment(view, object.key()) {
         Some(_) => release::health(view, object, shortfall(view, object), own),

@@ -14,7 +14,7 @@ use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use k8s_openapi::api::core::v1::Secret;
 use kinds::helm::{
     INDEX_KEY, RECORD_NAMESPACE, RECORD_TYPE, ReleaseIndex, ReleaseRevision, SEALED_KEY,
-    record_data,
+    record_data, record_problem,
 };
 use model::{GroupKind, Key, Object, WrappedKey};
 use render::helm::{RenderedRelease, record_key};
@@ -124,6 +124,9 @@ impl<'a> Record<'a> {
     /// The ledger. If it cannot be decrypted, the release must not get new passwords silently.
     pub(crate) fn ledger(&self) -> Result<Ledger, String> {
         let Some(first) = self.view.object(&self.key) else { return Ok(Ledger::default()) };
+        if let Some(problem) = record_problem(first) {
+            return Err(problem);
+        }
         if let Some(plain) = record_data(first, PLAIN_KEY).and_then(decompress::<Ledger>) {
             // Nothing authenticates it, and a pin can only select what the repository serves.
             return Ok(Ledger { pins: plain.pins, ..Ledger::default() });

@@ -396,7 +396,7 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
     } else if change.old.iter().chain(&change.new).any(kinds::helm::is_record) {
         return [Subject::Release(key.clone())].into();
     } else if canary::is_record(key) {
-        return touched_by_release(change);
+        return touched_by_release(view, change);
     } else if is_run_noted(view, change) {
         return BTreeSet::new();
     }
@@ -426,12 +426,12 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
 }
 
 /// The observations of a release change every few seconds, and are in no file.
-fn touched_by_release(change: &Change) -> BTreeSet<Subject> {
+fn touched_by_release(view: &View, change: &Change) -> BTreeSet<Subject> {
     let [old, new] = [&change.old, &change.new].map(|record| Release::of(record.as_ref()?));
     if old.map(|one| (&one.status, one.export())) == new.map(|one| (&one.status, one.export())) {
         return BTreeSet::new();
     }
-    let objects = canary::changed(change)
+    let objects = canary::changed(change, view)
         .into_iter()
         .chain(new.into_iter().flat_map(|one| one.deferred.clone()));
     objects.map(Subject::Object).chain([Subject::Canary(change.key.clone())]).collect()

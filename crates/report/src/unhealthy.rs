@@ -117,14 +117,17 @@ pub(super) fn workloads(view: &View) -> Vec<&Object> {
 }
 
 /// The objects besides workloads whose health is reported: those of Git, all Services, Ingresses
-/// and CronJobs, and the nodes.
+/// and CronJobs, the nodes, and the records that cannot be read.
 pub(super) fn others(view: &View) -> Vec<&Object> {
     let kinds =
         [GroupKind::of::<Service>(), GroupKind::of::<Ingress>(), GroupKind::of::<CronJob>()];
     let all = kinds.iter().flat_map(|kind| view.of_kind(kind, None)).map(Object::key);
     let nodes = view.agent_nodes().map(|(object, _)| object.key());
     let owned = view.origins().map(|(key, _)| key).filter(|key| !kinds::is_workload(key));
-    let keys: BTreeSet<&Key> = all.chain(nodes).chain(owned).collect();
+    let helm =
+        crate::releases::records(view).filter(|one| kinds::helm::record_problem(one).is_some());
+    let unreadable = helm.chain(canary::unreadable::records(view)).map(Object::key);
+    let keys: BTreeSet<&Key> = all.chain(nodes).chain(owned).chain(unreadable).collect();
     keys.into_iter().filter_map(|key| view.object(key)).collect()
 }
 

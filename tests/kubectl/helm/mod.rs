@@ -125,6 +125,11 @@ impl Cluster {
 
     /// A new cluster from a clone, once the status branch has the current records.
     fn rebuild(&self, key: &str) -> Self {
+        self.rebuild_after(key, |_| {})
+    }
+
+    /// As [`rebuild`](Self::rebuild); `change` gets the directory with the clone first.
+    fn rebuild_after(&self, key: &str, change: impl Fn(&Path)) -> Self {
         let records = "get secrets -n kube-system -l mainstay.io/helm-record -o json";
         self.world.until("the records are exported", || {
             let list: Value = serde_json::from_str(&self.kubectl(records).unwrap()).unwrap();
@@ -145,6 +150,7 @@ impl Cluster {
             let old = format!("file://{}/repo.git", self.dir().display());
             git(dir, &["clone", "--quiet", "--mirror", &old, "repo.git"]);
             git(dir, &["clone", "--quiet", "--no-local", "--branch=main", "repo.git", "work"]);
+            change(dir);
             Self::settings(dir, &self.helm, key)
         });
         Self { world, helm: self.helm.clone(), server: 0 }

@@ -210,3 +210,34 @@ fn checksum_of_a_looked_up_value_changes_only_with_the_secret() {
     cluster.set_values("password: b\n").unwrap();
     assert_ne!(cluster.generated()[2], first[2]);
 }
+
+#[test]
+fn unreadable_record_is_shown_in_status_and_never_replaces_a_password() {
+    let Some(cluster) = Cluster::up(1) else { return };
+    cluster.install(&[(EXTRA, GENERATED)]).unwrap();
+    let first = cluster.generated();
+    let name = mainstay::render::helm::record_key("main", "default/shop").name.to_string();
+    let file = format!("releases/{name}.json");
+
+    let rebuilt = cluster.rebuild_after(&cluster.key(), |dir| {
+        git(dir, &["clone", "--quiet", "--branch=mainstay/status", "repo.git", "status"]);
+        write(&dir.join("status"), &[(&file, "{")]);
+        git(&dir.join("status"), &["commit", "--quiet", "--all", "--message", "Damage"]);
+        git(&dir.join("status"), &["push", "--quiet"]);
+    });
+    rebuilt.world.until("status names the file", || rebuilt.mainstay("status").contains(&file));
+    let status_branch = rebuilt.dir().join("status");
+    git(&status_branch, &["revert", "--no-edit", "HEAD"]);
+    git(&status_branch, &["push", "--quiet"]);
+    rebuilt.verdict().unwrap();
+    assert_eq!(rebuilt.generated(), first);
+
+    let damage = format!(r#"{{"stringData":{{"{}":"["}}}}"#, mainstay::kinds::helm::INDEX_KEY);
+    cluster.kubectl(&format!("patch secret -n kube-system {name} -p {damage}")).unwrap();
+    assert_has(&cluster.mainstay("status"), &format!("{name}: RecordUnreadable"));
+    assert_has(&cluster.set_values("greeting: second\n").unwrap_err(), &file);
+    cluster.kubectl(&format!("replace -f {}", status_branch.join(&file).display())).unwrap();
+    cluster.set_values("greeting: third\n").unwrap();
+    assert_eq!(cluster.generated(), first);
+    assert!(!cluster.mainstay("status").contains("RecordUnreadable"));
+}

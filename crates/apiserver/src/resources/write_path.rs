@@ -167,14 +167,16 @@ fn is_cluster_storage(view: &View, change: &Change<'_>) -> bool {
 }
 
 /// Whether an object that is not in Git belongs only in the cluster: it is a pod, has an owner, is
-/// used internally by a client, or would be left out of a commit. Deleting such an object needs no
-/// commit either.
+/// used internally by a client or the cluster, or would be left out of a commit. Deleting such an
+/// object needs no commit either.
 fn is_beside(change: &Change<'_>) -> bool {
     let Some(object) = change.live.or(change.wanted) else { return false };
     change.wanted.is_none()
         || change.key.is::<Pod>()
         || is_owned(change)
         || kinds::serves_program(object)
+        || kinds::helm::is_record(object)
+        || canary::is_record(change.key)
         || kinds::order(object).apply == Apply::Never
 }
 

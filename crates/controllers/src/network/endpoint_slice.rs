@@ -61,7 +61,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 pub(super) fn services_of_pod(change: &Change, view: &View) -> BTreeSet<Key> {
     if canary::is_record(&change.key) {
         let namespaces = BTreeSet::from_iter(
-            canary::changed(change).into_iter().map(|key| key.namespace.clone()),
+            canary::changed(change, view).into_iter().map(|key| key.namespace.clone()),
         );
         let services = namespaces
             .iter()

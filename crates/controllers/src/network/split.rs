@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use canary::{Phase, settings::Settings, versions};
-use controller_core::pods;
+use controller_core::{pods, revisions::REVISION};
 use k8s_openapi::api::core::v1::Pod;
 use kinds::canary::Split;
 use model::{Object, Selector};
@@ -61,6 +61,12 @@ impl Division {
                 withheld
                     .extend(own.into_iter().filter(|_| !is_split || release.status.weight == 0));
             }
+        }
+        for deployment in canary::unreadable::held(view) {
+            let sets = versions::replica_sets(view, deployment.key()).map(|(set, _)| set);
+            // The template may have changed since, but a held Deployment gets no new revision.
+            let newest = sets.max_by_key(|set| set.annotation(REVISION)?.parse::<u64>().ok());
+            withheld.extend(newest.into_iter().flat_map(pods_of));
         }
         if withheld.is_empty() && split.is_none() {
             return Self::default();

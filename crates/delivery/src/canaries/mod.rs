@@ -59,8 +59,11 @@ pub fn unready_workload(view: &View, release: &Release) -> Option<Key> {
 
 /// Whether a source has a release in progress, whose steps have deadlines of their own.
 pub(crate) fn is_in_progress(view: &View, source: &str) -> bool {
-    canary::active(view)
-        .any(|one| one.commit.source == source && one.status.phase == Phase::Progressing)
+    let mut held =
+        canary::unreadable::held(view).into_iter().filter_map(|one| view.origin(one.key()));
+    held.any(|origin| origin.source == source)
+        || canary::active(view)
+            .any(|one| one.commit.source == source && one.status.phase == Phase::Progressing)
 }
 
 /// When a source's last release ended. Hooks that waited for it get their time from then on.

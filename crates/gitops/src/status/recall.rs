@@ -8,12 +8,14 @@ use git::{Limits, Mirror, STATUS_BRANCH};
 use model::Object;
 use report::releases::{RELEASES, read_record};
 
+use crate::error::Error;
+
 /// Timeout in seconds for fetching the branch.
 const FETCH_SECONDS_MAX: u64 = 60;
 
 /// Reads the addresses and nodes on the remote's status branch, and the records of Helm releases
 /// and canaries; empty when the remote has none.
-pub(crate) fn recalled(mirror: &Mirror) -> git::Result<(PreviousCluster, Vec<Object>)> {
+pub(crate) fn recalled(mirror: &Mirror) -> Result<(PreviousCluster, Vec<Object>), Error> {
     let mut recalled = PreviousCluster::default();
     let within = Duration::from_secs(FETCH_SECONDS_MAX);
     let Some(tip) = mirror.branch(STATUS_BRANCH, within)? else { return Ok(Default::default()) };
@@ -24,11 +26,20 @@ pub(crate) fn recalled(mirror: &Mirror) -> git::Result<(PreviousCluster, Vec<Obj
     let mut records = Vec::new();
     // A record that is left out would mean new passwords.
     let unlimited = Limits { commit_bytes: u64::MAX, ..Limits::default() };
-    for file in reader.files(&tip, RELEASES, &|_| true, &unlimited)?.files {
-        records.extend(read_record(&reader.read(file.blob)?));
+    let is_record = |path: &str| path.ends_with(".json");
+    for file in reader.files(&tip, RELEASES, &is_record, &unlimited)?.files {
+        let record = read_record(&reader.read(file.blob)?);
+        records.push(
+            record.ok_or_else(|| unreadable(&file.path, "it is not the record of a release"))?,
+        );
     }
-    for file in reader.files(&tip, report::canaries::CANARIES, &|_| true, &unlimited)?.files {
-        records.extend(canary::Release::import(&reader.read(file.blob)?));
+    for file in reader.files(&tip, report::canaries::CANARIES, &is_record, &unlimited)?.files {
+        let record = canary::Release::import(&reader.read(file.blob)?);
+        records.push(record.map_err(|cause| unreadable(&file.path, cause))?);
     }
     Ok((recalled, records))
+}
+
+fn unreadable(file: &str, cause: impl ToString) -> Error {
+    Error::UnreadableRecord { file: file.to_owned(), cause: cause.to_string() }
 }

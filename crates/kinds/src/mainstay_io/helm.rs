@@ -121,6 +121,25 @@ pub fn is_record(object: &Object) -> bool {
         && object.view::<Secret>().is_some_and(|s| s.type_.as_deref() == Some(RECORD_TYPE))
 }
 
+/// Why the first Secret of a record cannot be read, and what to do; `None` if it can, and for other
+/// objects.
+pub fn record_problem(object: &Object) -> Option<String> {
+    let name = &object.key().name;
+    if !is_record(object) || name.contains('.') {
+        return None;
+    }
+    let cause = match record_data(object, INDEX_KEY).map(serde_json::from_slice::<ReleaseIndex>) {
+        Some(Ok(index)) if !index.release.is_empty() => return None,
+        Some(Err(error)) => error.to_string(),
+        _ => "it names no release".to_owned(),
+    };
+    Some(format!(
+        "cannot read the record of a Helm release ({cause}): restore releases/{name}.json from the \
+         history of the status branch with `kubectl replace -f`, or discard its generated values \
+         with `kubectl delete secret -n {RECORD_NAMESPACE} {name}`"
+    ))
+}
+
 impl ReleaseIndex {
     /// The index in the first Secret of a record; `None` for other objects.
     pub fn of(object: &Object) -> Option<Self> {

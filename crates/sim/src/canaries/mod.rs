@@ -13,7 +13,7 @@ use k8s_openapi::api::{
     discovery::v1::EndpointSlice,
 };
 use kinds::canary::{Split, TrafficReport, stable_copy_name};
-use model::{Key, NodeName};
+use model::{Key, NodeName, Object};
 use state::{Expect, Op, Part, View};
 
 use super::{
@@ -26,11 +26,22 @@ use super::{
 const REQUESTS: u64 = 1000;
 
 impl Stage {
-    /// `canary promote|full|abort DEPLOYMENT`, `canary traffic TIME ERROR-PERCENT`, `canary status`
+    /// `canary promote|full|abort DEPLOYMENT`, `canary traffic TIME ERROR-PERCENT`,
+    /// `canary status`, `canary damage|repair|discard` for the records
     pub(super) fn perform_canary(&mut self, words: &[&str]) -> CommandResult {
         let (view, now) = (self.world.view().ok_or("no leader")?, self.world.clocks().now);
         match words {
             ["status"] => self.world.story.say(&describe(&view)),
+            ["damage"] => self.world.rename_in_records(&view, "deferred", "postponed")?,
+            ["repair"] => self.world.rename_in_records(&view, "postponed", "deferred")?,
+            ["discard"] => {
+                let delete = |record: &Object| Op::Delete {
+                    key: record.key().clone(),
+                    uid: record.uid().to_owned(),
+                    grace_seconds: None,
+                };
+                self.world.write(canary::unreadable::records(&view).map(delete).collect())?;
+            }
             ["traffic", time, errors] => self.world.send_traffic(span(time)?, parse(errors)?),
             [verb @ ("promote" | "full" | "abort"), name] => {
                 let (namespace, name) = manifest::split(name);
@@ -61,6 +72,17 @@ impl Stage {
 }
 
 impl World {
+    /// Renames a field in the records of all releases, as a change of their format would.
+    fn rename_in_records(&mut self, view: &View, from: &str, to: &str) -> CommandResult {
+        let readable = canary::records(view).map(|(record, _)| record);
+        for record in readable.chain(canary::unreadable::records(view)) {
+            let json = String::from_utf8_lossy(record.bytes()).replace(from, to);
+            let object = Object::from_slice(json.as_bytes()).map_err(|error| error.to_string())?;
+            self.write(vec![Op::Put { object, expect: Expect::Any, part: Part::Main }])?;
+        }
+        Ok(())
+    }
+
     /// Divides requests as the EndpointSlices say, and lets the leader observe them.
     fn send_traffic(&mut self, time: Duration, error_percent: u64) {
         let mut counts = [TrafficReport::new()];
@@ -105,7 +127,7 @@ impl World {
             .filter(|(path, _)| path.starts_with(report::canaries::CANARIES));
         for object in Vec::from_iter(
             files
-                .filter_map(|(_, file)| Release::import(file))
+                .filter_map(|(_, file)| Release::import(file).ok())
                 .filter(|one| view.object(one.key()).is_none()),
         ) {
             drop(self.write(vec![Op::Put { object, expect: Expect::Absent, part: Part::Main }]));

@@ -63,7 +63,8 @@ fn all(view: &View) -> BTreeSet<Key> {
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let mut found = touched(change, view);
     found.extend(order::waiters(change, view).into_iter().filter(|key| key.is::<Deployment>()));
-    found.extend(canary::changed(change).into_iter().filter(|key| view.object(key).is_some()));
+    found
+        .extend(canary::changed(change, view).into_iter().filter(|key| view.object(key).is_some()));
     found
 }
 

@@ -7,6 +7,9 @@ use super::{Rollout, status};
 impl Rollout<'_> {
     /// Does one step for a release; returns whether that replaces the ordinary step.
     pub(super) fn follow_release(&mut self) -> bool {
+        if canary::unreadable::holding(self.view, self.object).is_some() {
+            return true;
+        }
         let (view, own) = (self.view, canary::of_deployment(self.view, self.object.key()));
         let retired = self.old().into_iter().filter(|at| self.sets[*at].size() > 0);
         let retired =
