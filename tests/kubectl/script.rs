@@ -201,11 +201,7 @@ fn check(name: &str) {
     for recorded in RECORDED {
         match all.iter().find(|(version, _)| version == recorded) {
             Some((version, kubectl)) => wrong.extend(check_with(name, version, kubectl)),
-            None => testutil::skip(
-                name,
-                testutil::Missing::Setup,
-                format!("with kubectl {recorded}, which is not here"),
-            ),
+            None => super::world::skip_version(name, recorded),
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -128,11 +128,7 @@ fn requests_of_each_kubectl_version_match_the_recorded_traces() {
     let all: Vec<_> = kubectls(test).into_iter().map(|found| (version(&found), found)).collect();
     for recorded in RECORDED {
         let Some((_, found)) = all.iter().find(|(version, _)| version == recorded) else {
-            testutil::skip(
-                test,
-                testutil::Missing::Setup,
-                format!("with kubectl {recorded}, which is not here"),
-            );
+            super::world::skip_version(test, recorded);
             continue;
         };
         let world = World::up_with(1, "writes: direct\n");

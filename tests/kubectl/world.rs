@@ -15,6 +15,7 @@ use nix::{
     unistd::Pid,
 };
 use tempfile::TempDir;
+use testutil::Missing;
 
 /// Long, as the machine may be busy with other tests.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
@@ -42,8 +43,17 @@ metadata:
 data: {a: b}
 ";
 
-/// The oldest and the newest kubectl (`tests/go/kubectl`), installed beside the machine's own.
-const PREPARED: [&str; 2] = ["1.20", "1.37"];
+/// The kubectls that `tests/run prepare` installs beside the one on `PATH`.
+const PREPARED: [&str; 2] = ["1.20", NEWEST];
+
+/// Only the long suites install this kubectl, because it may have to be compiled.
+const NEWEST: &str = "1.37";
+
+/// Reports that a test has recorded output for a kubectl that is not installed.
+pub(crate) fn skip_version(test: &str, version: &str) {
+    let missing = if version == NEWEST { Missing::Optional } else { Missing::Setup };
+    testutil::skip(test, missing, format!("with kubectl {version}: run `tests/run prepare`"));
+}
 
 /// The kubectls of this machine, the default one first; empty, with a printed reason, without
 /// kubectl.
@@ -51,7 +61,7 @@ pub(crate) fn kubectls(test: &str) -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|dir| dir.join("kubectl")).find(|p| p.exists());
     let Some(found) = found else {
-        testutil::skip(test, testutil::Missing::Setup, "needs kubectl");
+        testutil::skip(test, Missing::Setup, "needs kubectl");
         return Vec::new();
     };
     let real = fs::canonicalize(&found).unwrap();
@@ -66,13 +76,8 @@ pub(crate) fn kubectls(test: &str) -> Vec<PathBuf> {
             above.map(|dir| dir.join(format!("tools/kubectl-{version}/usr/bin/kubectl")));
         match candidates.find(|path| path.exists()) {
             Some(path) => others.push(path),
-            None => {
-                testutil::skip(
-                    test,
-                    testutil::Missing::Setup,
-                    format!("with kubectl {version}, which tests/run prepare makes"),
-                );
-            }
+            None if version == NEWEST => {}
+            None => skip_version(test, version),
         }
     }
     others.sort();

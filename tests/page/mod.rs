@@ -2,7 +2,11 @@
 //! node and Chromium, and the packages of `package.json`, which `tests/run prepare` installs;
 //! without them the test is skipped.
 
-use crate::{observe::cluster, pods::node};
+use crate::{
+    cluster::world::{run, until},
+    observe::cluster,
+    pods::node,
+};
 
 use std::{
     io::{BufRead, BufReader},
@@ -117,6 +121,11 @@ fn web_ui_displays_and_modifies_the_cluster_in_a_browser() {
 }
 
 #[test]
+fn every_view_shows_the_cluster_and_a_push_appears_without_a_reload() {
+    on_new_cluster("tests/page/views.js");
+}
+
+#[test]
 fn error_graph_rises_at_a_bad_commit_and_falls_at_its_revert() {
     on_new_cluster("tests/page/graphs.js");
 }
@@ -141,6 +150,13 @@ fn on_new_cluster(script: &'static str) {
         let cluster = Cluster::start();
         let web = cluster.commit("web.yaml", WEB);
         cluster.wait_healthy(&web);
+        // Chromium aborts its requests when the pod's interface gets its link-local address.
+        until("no address is tentative", || {
+            run(Command::new("ip").args(["address", "show", "tentative"]))
+                .lines()
+                .all(|line| !line.contains("LOWER_UP"))
+                .then_some(())
+        });
         drive(&cluster, script);
     });
 }

@@ -99,6 +99,10 @@ pub(crate) fn dev(w: &World) -> Vec<u8> {
     w.ok(1, &["wait", "--commit", &commit, "--timeout", "120s", "--dir", dir]);
     list(w, Path::new(dir));
     w.ok(1, &["dev", "stop", "--dir", dir]);
+    // The hook names the program, and an archive must not depend on where it was built.
+    let hook = w.path("dev/repo.git/hooks/pre-receive");
+    let script = fs::read_to_string(&hook).unwrap();
+    fs::write(hook, script.replace(env!("CARGO_BIN_EXE_mainstay"), "/usr/bin/mainstay")).unwrap();
     pack(w, &["dev", "then"])
 }
 

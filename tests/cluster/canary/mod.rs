@@ -148,6 +148,29 @@ fn reverted(w: &World) -> String {
 }
 
 #[test]
+fn canary_with_errors_is_aborted_and_a_blue_green_release_is_promoted() {
+    let Some(w) = world(1) else { return };
+    let web = |version, errors| app::deployment("web", version, errors, &[]);
+    w.settled(1, &push(&w, &web("v1", 0), "skip"));
+    until_versions(&["v1"]);
+    under_traffic(|| {
+        push(&w, &web("bad", 100), "50%:1h");
+        let message = reverted(&w);
+        assert!(message.contains("requests to the new version failed"), "{message}");
+    });
+    until_versions(&["v1"]);
+
+    let good = push(&w, &web("v2", 0), "blue-green");
+    until_release(&w, "the preview", |one| {
+        one["paused"] == true && one["versions"][1]["available"] == 2
+    });
+    until_versions(&["v1"]);
+    decide(&w, "promote");
+    w.healthy(1, &good);
+    until_versions(&["v2"]);
+}
+
+#[test]
 fn canary_gets_its_share_with_one_pod_and_with_five() {
     let Some(w) = world(1) else { return };
     w.settled(1, &push(&w, &app::deployment("web", "v1", 0, &[]), "10%"));

@@ -1,8 +1,13 @@
 //! Eight clients read and write while everything that may fail does.
 
-use std::sync::{
-    Mutex,
-    atomic::{AtomicU64, Ordering::Relaxed},
+use std::{
+    env,
+    path::PathBuf,
+    process::Command,
+    sync::{
+        Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use mainstay::{
@@ -169,4 +174,63 @@ fn logs_survive_a_power_cut_a_rebuild_and_the_loss_of_the_quorum() {
     assert_eq!(w.as_admin(1, &["-XDELETE"], &format!("/api/v1/nodes/{}", w.host(3))).0, 200);
     cluster.nodes.pop();
     count(&cluster, 4);
+}
+
+/// `tests/run upgrade` names the earlier program. After each node, the group loses its leader.
+#[test]
+fn history_is_linearizable_while_machines_are_replaced_by_this_version() {
+    let replicates = |program: &PathBuf| {
+        Command::new(program).args(["replication", "--help"]).output().unwrap().status.success()
+    };
+    let Some(earlier) = env::var_os("MAINSTAY_EARLIER").map(PathBuf::from).filter(replicates)
+    else {
+        let why = "MAINSTAY_EARLIER names no release with replicated Services";
+        return testutil::skip(&testutil::test_name(), testutil::Missing::Optional, why);
+    };
+    let nodes = [2, 3, 4];
+    let programs = nodes.map(|node| (node, earlier.clone())).into();
+    let Some(cluster) = &Cluster::up_with(&nodes, programs) else { return };
+    cluster.deploy(3, SNAPSHOTS);
+    let clients = &Clients::default();
+    thread::scope(|threads| {
+        let _stop = clients.stop.clone().drop_guard();
+        (1..=CLIENTS).for_each(|client| drop(threads.spawn(move || clients.run(cluster, client))));
+        for node in nodes {
+            cluster.until_in_sync(3);
+            cluster.w.stop_agent(node);
+            cluster.w.programs.lock().unwrap().remove(&node);
+            cluster.w.start_agent(node);
+            clients.make_progress("an upgraded node");
+            cluster.until_in_sync(3);
+            let leader = cluster.leader();
+            cluster.fault("partition", leader);
+            clients.make_progress("a partitioned leader");
+            cluster.fault("heal", leader);
+        }
+    });
+    cluster.until_equal(clients.writes.load(Relaxed));
+    assert_eq!(clients.history.lock().unwrap().judge(), [""; 0]);
+}
+
+#[test]
+fn acknowledged_writes_survive_the_leader_and_all_pods() {
+    let Some(cluster) = Cluster::up(&[1, 2, 3]) else { return };
+    cluster.deploy(3, SNAPSHOTS);
+    cluster.until_in_sync(3);
+    let increment = |key: &str| {
+        let headers = format!("Idempotency-Key: {key}\r\n");
+        until("the write", || {
+            Some(cluster.send("POST /keys/n", &headers, "")).filter(|one| one.status == 200)
+        })
+        .body
+    };
+    assert_eq!(increment("a"), "1");
+    let leader = cluster.leader();
+    cluster.w.kill_agent(leader);
+    assert_eq!(increment("b"), "2");
+    cluster.pods().iter().for_each(|pod| cluster.kill(pod));
+    cluster.w.start_agent(leader);
+    assert_eq!(increment("c"), "3");
+    cluster.until_in_sync(3);
+    cluster.until_equal(3);
 }

@@ -4,7 +4,12 @@ mod faults;
 mod operations;
 pub(crate) mod store;
 
-use std::{collections::BTreeSet, thread, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    thread,
+    time::Duration,
+};
 
 use mainstay::replication::{GroupStatus, Phase};
 use serde_json::{Value, json};
@@ -26,7 +31,13 @@ struct Cluster {
 
 impl Cluster {
     fn up(nodes: &[u8]) -> Option<Self> {
+        Self::up_with(nodes, BTreeMap::new())
+    }
+
+    /// As [`up`](Self::up), with the program of another release on some nodes.
+    fn up_with(nodes: &[u8], programs: BTreeMap<u8, PathBuf>) -> Option<Self> {
         let w = World::up(&testutil::test_name(), *nodes.last()?)?;
+        *w.programs.lock().unwrap() = programs;
         w.load_program(store::SOURCE, store::IMAGE);
         w.servers(1, CALM);
         w.agents(nodes);
