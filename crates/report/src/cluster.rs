@@ -16,6 +16,7 @@ use state::{MAIN_SOURCE, View};
 
 use super::{
     canaries::{self, CanaryReport},
+    deletions::{self, PendingDeletion},
     runs::{is_of_job, staying_pods_of},
     unhealthy::{HealthLine, faults_at, unhealthy},
 };
@@ -131,6 +132,9 @@ pub struct ClusterStatus {
     /// come first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unhealthy: Vec<HealthLine>,
+    /// The objects that have waited for their finalizers for more than 30 seconds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deletions: Vec<PendingDeletion>,
     /// The number of objects of each kind: objects managed by Git, pods and nodes.
     pub counts: BTreeMap<String, KindCount>,
     /// The nodes, by name.
@@ -311,6 +315,7 @@ impl ClusterStatus {
             spec.end().is_some_and(|end| end > now)
         };
         self.freezes.retain(is_on);
+        self.deletions.retain(|deletion| deletion.is_overdue(now));
         self.unhealthy = faults_at(self.unhealthy, now);
         for node in &mut self.nodes {
             let at = node.pods_leave_at.as_ref().and_then(|at| at.parse::<jiff::Timestamp>().ok());
@@ -340,6 +345,7 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
         .concat(),
         running: running(view).map(summary),
         unhealthy: unhealthy(view, |_| true),
+        deletions: deletions::pending(view, |_| true),
         counts: counts(view, |_| true),
         own_source: None,
         nodes: view.agent_nodes().map(|(_, node)| node_summary(view, node)).collect(),

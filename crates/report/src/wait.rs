@@ -11,6 +11,7 @@ use state::View;
 use super::{
     cluster::{running_of, short},
     commit_message::reason_beside,
+    deletions::PendingDeletion,
     history::state_word,
     unhealthy::{HealthLine, unhealthy},
 };
@@ -71,14 +72,7 @@ pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -
         (_, Some(head)) if has_failed(head) => report_of(head, WaitOutcome::Failed),
         (_, Some(head)) => report_of(head, WaitOutcome::Pending),
         (Some(wanted), None) => report_of(wanted, WaitOutcome::Pending),
-        (None, None) => WaitReport {
-            message: format!(
-                "{} has not been seen at the source yet{}",
-                commit.id.short(),
-                sync_failure(view, &commit.source)
-            ),
-            ..WaitReport::default()
-        },
+        (None, None) => WaitReport { message: why_unknown(view, commit), ..WaitReport::default() },
     };
     match (decisive, rollout) {
         _ if wanted.is_some_and(has_failed) => {}
@@ -250,6 +244,9 @@ fn unsettled(view: &View, source: &str) -> Vec<String> {
 }
 
 pub(super) fn unsettled_line(view: &View, object: &Object) -> String {
+    if let Some(deletion) = PendingDeletion::of(object) {
+        return deletion.sentence();
+    }
     let health = health(object);
     let mut line = format!("{} {} {}", object.key(), health.ratio(), health.reason);
     if !health.message.is_empty() {
@@ -269,10 +266,21 @@ pub(super) fn unsettled_line(view: &View, object: &Object) -> String {
     line
 }
 
-/// Why a source cannot take in new commits, as the end of a sentence; empty if it can.
-fn sync_failure(view: &View, source: &str) -> String {
-    let source = view.get::<kinds::GitSource>("", source);
+/// Why a commit has no state yet.
+fn why_unknown(view: &View, commit: &CommitName) -> String {
+    let source = view.get::<kinds::GitSource>("", &commit.source);
     let mut conditions = source.iter().flat_map(|source| &source.status.conditions);
     let failing = conditions.find(|c| c.type_ == "SourceReady" && c.status == "False");
-    failing.map(|c| format!(", which cannot be synced: {}", c.message)).unwrap_or_default()
+    let id = commit.id.short();
+    match failing {
+        Some(c) if c.reason == "WebhookFailed" => format!(
+            "{id} is not applied yet, because the source waits for a webhook: {}",
+            c.message
+        ),
+        Some(c) => format!(
+            "{id} has not been seen at the source yet, which cannot be synced: {}",
+            c.message
+        ),
+        None => format!("{id} has not been seen at the source yet"),
+    }
 }

@@ -81,6 +81,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
         text += &format!("running {} {}\n", short(&running.commit), state_word(running.state));
     }
     text += &faults(&others);
+    text += &first_lines(status.deletions.iter().map(|deletion| deletion.sentence()));
     for freeze in &status.freezes {
         let only = match freeze.only.as_slice() {
             [] => String::new(),
@@ -123,9 +124,14 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
 
 /// A line for each object that is not healthy.
 fn faults(lines: &[&HealthLine]) -> String {
-    let mut text: String = lines.iter().take(FAULTS_MAX).map(|l| l.sentence() + "\n").collect();
-    if lines.len() > FAULTS_MAX {
-        text += &format!("and {} more; use `-o json` to list all\n", lines.len() - FAULTS_MAX);
+    first_lines(lines.iter().map(|line| line.sentence()))
+}
+
+fn first_lines(lines: impl ExactSizeIterator<Item = String>) -> String {
+    let count = lines.len();
+    let mut text: String = lines.take(FAULTS_MAX).map(|line| line + "\n").collect();
+    if count > FAULTS_MAX {
+        text += &format!("and {} more; use `-o json` to list all\n", count - FAULTS_MAX);
     }
     text
 }
