@@ -47,6 +47,7 @@ mod traces;
 mod trust;
 mod units;
 mod verbs;
+mod webhooks;
 pub(crate) mod world;
 
 use crate::{git_server, ssh_server};

@@ -57,6 +57,7 @@ pub mod trailers;
 pub mod units;
 pub mod unpushed;
 pub mod unused_config;
+pub mod webhook_review;
 
 use kinds::Commit;
 use model::{CommitName, Key};

@@ -8,7 +8,10 @@ use admission::{
     webhooks::{Veto, concerns},
 };
 use apiserver::webhooks::{Review, WebhookCaller, mutate, validate};
-use delivery::admit::{Candidate, GIT_WRITER, differs};
+use delivery::{
+    admit::{Candidate, GIT_WRITER, differs},
+    webhook_review::{relaxed_for_repair, unchanged},
+};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration,
@@ -29,16 +32,56 @@ type PendingReview<'a> = BoxFuture<'a, (Option<usize>, &'a Origin, Result<Review
 
 /// Lets webhooks mutate the objects that a commit adds or changes, and returns their denials of
 /// these objects and of deletions. A required webhook that does not respond is an error, and the
-/// commit is retried later.
+/// commit is retried later, unless the commit may be what repairs the webhook.
 pub(crate) async fn review(
     caller: &dyn WebhookCaller,
     view: &View,
     candidate: &mut Candidate,
 ) -> Result<Vec<Problem>, Error> {
-    let view = &with_rules_of(view, candidate);
+    let rules = with_rules_of(view, candidate, Vec::new());
+    keep_earlier_mutations(&rules, candidate)?;
+    let unanswered = match review_changes(caller, &rules, candidate).await {
+        Err(Error::Webhook(problem)) => problem,
+        result => return result,
+    };
+    let relaxed = relaxed_for_repair(view, candidate)?;
+    if relaxed.is_empty() {
+        return Err(Error::Webhook(unanswered));
+    }
+    let rules = with_rules_of(view, candidate, relaxed);
+    let problems = review_changes(caller, &rules, candidate).await?;
+    let message = format!(
+        "the commit changes a webhook that is down, so it did not wait for it: {}",
+        unanswered.message
+    );
+    candidate.warnings.push(Problem { message, ..unanswered });
+    Ok(problems)
+}
+
+/// An object that only moves in the repository is written again without a review, so it must keep
+/// what webhooks and policies added in its last one.
+fn keep_earlier_mutations(view: &View, candidate: &mut Candidate) -> Result<(), Error> {
+    for desired in &mut candidate.wanted {
+        let info = view.kinds().lookup(&desired.object.key().kind);
+        if differs(view, desired)
+            && info.is_some_and(|info| concerns(view, info))
+            && let Some(live) = unchanged(view, desired)
+        {
+            desired.object = Object::from_value(&kinds::as_manifest(live.value()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Calls the webhooks of `view`. After an error, the candidate is as before.
+async fn review_changes(
+    caller: &dyn WebhookCaller,
+    view: &View,
+    candidate: &mut Candidate,
+) -> Result<Vec<Problem>, Error> {
     let mut reviews: Vec<PendingReview<'_>> = Vec::new();
     for (i, desired) in candidate.wanted.iter().enumerate() {
-        if differs(view, desired) {
+        if differs(view, desired) && unchanged(view, desired).is_none() {
             let old = view.object(desired.object.key()).filter(|old| !old.is_terminating());
             let answer = review_object(caller, view, old, Some(desired));
             reviews.push(answer.map(move |answer| (Some(i), &desired.origin, answer)).boxed());
@@ -110,8 +153,9 @@ async fn review_object(
 }
 
 /// The View without the webhooks and policies that a commit deletes, which must not prevent it, and
-/// with the policies that it brings: they change its own objects, too.
-fn with_rules_of(view: &View, candidate: &Candidate) -> View {
+/// with the policies that it brings: they change its own objects, too. `relaxed` replaces webhook
+/// configurations.
+fn with_rules_of(view: &View, candidate: &Candidate, relaxed: Vec<Object>) -> View {
     let is_policy = |key: &Key| {
         key.is::<MutatingAdmissionPolicy>() || key.is::<MutatingAdmissionPolicyBinding>()
     };
@@ -125,10 +169,8 @@ fn with_rules_of(view: &View, candidate: &Candidate) -> View {
         Op::Delete { key, uid, grace_seconds: Some(0) }
     });
     let brought = candidate.wanted.iter().filter(|desired| is_policy(desired.object.key()));
-    let brought = brought.map(|desired| {
-        let object = desired.object.clone();
-        Op::Put { object, expect: Expect::Any, part: Part::Main }
-    });
+    let brought = brought.map(|desired| desired.object.clone()).chain(relaxed);
+    let brought = brought.map(|object| Op::Put { object, expect: Expect::Any, part: Part::Main });
     let commands: Vec<Command> = gone.chain(brought).map(|op| Command::Write(vec![op])).collect();
     if commands.is_empty() {
         return view.clone();
