@@ -147,5 +147,5 @@ fn stored_record_stays_readable() {
     let file = include_bytes!("record.json");
     let release: Release = serde_json::from_slice(file).unwrap();
     assert_eq!(release.export().as_deref(), Some(file.trim_ascii()));
-    assert!(Release::import(file).is_some());
+    assert!(Release::import(file).is_ok());
 }

@@ -22,6 +22,7 @@ pub(super) struct ConflictRetries(u64);
 
 impl ConflictRetries {
     /// Returns when the next attempt can start from the latest state, or else the failure.
+    #[expect(clippy::disallowed_methods, reason = "an event would wake all competitors at once")]
     pub(super) async fn after(&mut self, api: &Api, failure: Failure) -> Result<(), Failure> {
         self.0 += 1;
         let attempts_max = if failure.is_lost_race { ATTEMPTS_MAX } else { QUICK_ATTEMPTS_MAX };
