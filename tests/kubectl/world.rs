@@ -46,7 +46,7 @@ data: {a: b}
 /// The kubectls that `tests/run prepare` installs beside the one on `PATH`.
 const PREPARED: [&str; 2] = ["1.20", NEWEST];
 
-/// Only the long suites install this kubectl, because it may have to be compiled.
+/// Only the long suites install this kubectl: it may have to be built from `tests/go/kubectl`.
 const NEWEST: &str = "1.37";
 
 /// Reports that a test has recorded output for a kubectl that is not installed.

@@ -14,9 +14,10 @@ use serde_json::Value;
 use super::{
     promises::{archives, release},
     record,
-    servers::{holds_what_it_held, issue},
-    world::{Container, IMAGE, World, deployment, run, until},
+    servers::{holds_what_it_held, is_component_pod, issue},
+    world::{Container, World, deployment, run, until},
 };
+use crate::cluster::replication::store;
 
 /// Fields that a later release must not change in an unchanged object.
 const KEPT: [&str; 7] = [
@@ -120,6 +121,12 @@ impl Machine {
     /// Asserts that every stored object still exists, and that pods are ready again.
     pub(crate) fn holds_what_it_held(&self, server: &Path) {
         for old in &self.objects {
+            let name = old["metadata"]["name"].as_str().unwrap();
+            // The record of a canary changes with each observation; `features` checks its effect.
+            if old["kind"] == "Pod" && is_component_pod(name) || name.starts_with("canary-release-")
+            {
+                continue;
+            }
             let path = path_of(old);
             let same = |now: &Value| {
                 KEPT.iter().find(|part| now.pointer(part) != old.pointer(part)).copied()
@@ -227,7 +234,8 @@ fn an_upgraded_cluster_keeps_the_data_of_its_volumes() {
     let archive = include_bytes!("d5b4832/dev-volume.tar.gz");
     tar::Archive::new(GzDecoder::new(&archive[..])).unpack(w.path("")).unwrap();
     run(w.inside(1, &["hostname", "sw-n1"]));
-    run(w.harness(&["docker", "1", "tag", IMAGE, "held/web:1"]));
+    // The stored pods have no arguments, and this program needs none to keep running.
+    w.load_program(store::SOURCE, "held/web:1");
     let server = w.path("server");
     let dir = server.to_str().unwrap();
     w.ok(1, &["dev", "--dir", dir, "--detach"]);

@@ -23,6 +23,7 @@ use kube::{
     config::{KubeConfigOptions, Kubeconfig},
 };
 use mainstay::{
+    controllers::cluster::mirror_pod::PARTS,
     model::Timestamp,
     pki::KeyFiles,
     raft,
@@ -164,6 +165,12 @@ fn list(client: &Client, path: &str) -> Vec<Value> {
     list["items"].as_array().unwrap().clone()
 }
 
+/// Whether a pod only displays a component of mainstay. Its image names the version, so an upgrade
+/// replaces it.
+pub(crate) fn is_component_pod(name: &str) -> bool {
+    PARTS.iter().any(|part| name.starts_with(&format!("{}-", part.name)))
+}
+
 /// Asserts that every stored object still exists, with the same content and address.
 /// `folder` has the lists of the archive, and `list` returns the objects at a path.
 pub(crate) fn holds_what_it_held(folder: &Path, list: impl Fn(&str) -> Vec<Value>) {
@@ -176,7 +183,9 @@ pub(crate) fn holds_what_it_held(folder: &Path, list: impl Fn(&str) -> Vec<Value
             all.push(object);
         }
     }
-    let lost: Vec<&str> = names.lines().filter(|name| !found.contains(*name)).collect();
+    let kept =
+        names.lines().filter(|name| !name.strip_prefix("pod/").is_some_and(is_component_pod));
+    let lost: Vec<&str> = kept.filter(|name| !found.contains(*name)).collect();
     assert!(lost.is_empty(), "lost: {lost:?}");
 
     let then: Value =
