@@ -71,6 +71,12 @@ async fn decide(
     for _ in 0..ATTEMPTS_MAX {
         api.backend.barrier().await?;
         let view = api.view();
+        if view.object(&key).is_some_and(|live| canary::unreadable::holding(&view, live).is_some())
+        {
+            return Err(Failure::conflict(format!(
+                "{key} is held, because the record of its release cannot be read: see `mainstay status`"
+            )));
+        }
         let own = canary::of_deployment(&view, &key)
             .and_then(|(own, _)| canary::records(&view).find(|(_, one)| one.name == own.name));
         let (record, release) = own.ok_or_else(|| {

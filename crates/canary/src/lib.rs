@@ -20,7 +20,7 @@ pub use kinds::canary::{
 };
 
 pub use self::release::{
-    Member, RecordError, Release, active, changed, is_record, of_deployment, records,
+    Member, RecordError, Release, active, changed, is_record, of_deployment, record_key, records,
 };
 
 /// The reason of a Deployment whose release is in progress.

@@ -186,6 +186,11 @@ fn is_record_name(name: &str) -> bool {
     name.strip_prefix(PREFIX).is_some_and(|id| id.len() == 16 && id.bytes().all(is_hex))
 }
 
+/// The key of the record with this name.
+pub fn record_key(name: &str) -> Key {
+    Key::of::<ConfigMap>(NAMESPACE, name)
+}
+
 /// Whether a key is that of a record.
 pub fn is_record(key: &Key) -> bool {
     is_record_name(&key.name) && key.namespace == NAMESPACE && key.is::<ConfigMap>()

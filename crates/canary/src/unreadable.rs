@@ -28,3 +28,9 @@ pub fn held(view: &View) -> Vec<&Object> {
     let all = view.of_kind(&GroupKind::of::<Deployment>(), None);
     all.filter(|deployment| holding(view, deployment).is_some()).collect()
 }
+
+/// The file of such a record on the status branch. It is no release, so a rebuild stops at it.
+pub fn export(record: &Object) -> Option<Vec<u8>> {
+    Release::read(record)?.as_ref().err()?;
+    serde_json::to_vec_pretty(&serde_json::json!({ "unreadable": record.value()["data"] })).ok()
+}

@@ -36,6 +36,7 @@ pub use network::{backends, ready_addresses, ready_endpoints};
 pub use node::pressure;
 pub use ownership::{controller, newest_pods, pods_of};
 pub use pod::{lasting_state, pod_state};
+pub use record::UNREADABLE;
 pub use replicas::{UNAVAILABLE, has_pods};
 pub use value::{Health, Shortfall, WAITING, count};
 pub use workload::shortfall;

@@ -6,7 +6,8 @@ use state::View;
 
 use crate::value::{Health, Shortfall};
 
-pub(crate) const UNREADABLE: &str = "RecordUnreadable";
+/// The reason of a record that cannot be read, and of the Deployments that it holds.
+pub const UNREADABLE: &str = "RecordUnreadable";
 
 /// The fault of a record that cannot be read.
 pub(crate) fn fault(object: &Object) -> Option<Health> {

@@ -14,7 +14,7 @@ use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use k8s_openapi::api::core::v1::Secret;
 use kinds::helm::{
     INDEX_KEY, RECORD_NAMESPACE, RECORD_TYPE, ReleaseIndex, ReleaseRevision, SEALED_KEY,
-    record_data, record_problem,
+    record_data, record_problem, unreadable_record,
 };
 use model::{GroupKind, Key, Object, WrappedKey};
 use render::helm::{RenderedRelease, record_key};
@@ -134,6 +134,14 @@ impl<'a> Record<'a> {
         match record_data(first, SEALED_KEY).and_then(|bytes| self.decode(&self.key.name, bytes)) {
             Some(ledger) => Ok(ledger),
             None if !self.index.has_generated_values => Ok(Ledger::default()),
+            None if self
+                .keyring
+                .recipients()
+                .iter()
+                .any(|own| self.index.recipients.contains(own)) =>
+            {
+                Err(unreadable_record(&self.key.name, "its encrypted part is damaged"))
+            }
             None => Err(format!(
                 "the generated values of release {} are encrypted for {}: add that key to \
                  source.decryption.ageKeyFile on every server, or discard them: remove \
@@ -227,6 +235,7 @@ impl<'a> Record<'a> {
             false => ledger = Ledger { pins: ledger.pins, ..Ledger::default() },
         }
         let content = self.encode(&self.key.name, &ledger, PART_BYTES_MAX)?;
+        index.sealed_checksum = self.has_key().then(|| model::fnv1a(&content));
         let put =
             self.put(&self.key, &[(INDEX_KEY, &index.to_bytes()), (self.data_key(), &content)])?;
         let listed =

@@ -344,7 +344,11 @@ impl Subject {
                 let node = view.get("", name.as_str()).filter(|node| state::has_agent(node))?;
                 Some(yaml(&node_file(view, node)))
             }
-            Self::Canary(key) => Release::of(view.object(key)?)?.export(),
+            Self::Canary(key) => {
+                let record = view.object(key)?;
+                Release::of(record)
+                    .map_or_else(|| canary::unreadable::export(record), Release::export)
+            }
             Self::Release(key) => releases::record_file(view.object(key)?),
             Self::Commit(id) => Some(yaml(&commit_file(view.get("", id)?))),
             Self::Page => None,
@@ -369,7 +373,8 @@ fn everything(view: &View) -> BTreeSet<Subject> {
     let nodes = view.agent_nodes().map(|(o, _)| Subject::Node(NodeName(o.key().name.clone())));
     let commits = view.list::<Commit>(None).map(|(o, _)| Subject::Commit(o.key().name.to_string()));
     let records = releases::records(view).map(|o| Subject::Release(o.key().clone()));
-    let canaries = canary::records(view).map(|(o, _)| Subject::Canary(o.key().clone()));
+    let canaries = canary::records(view).map(|(o, _)| o).chain(canary::unreadable::records(view));
+    let canaries = canaries.map(|o| Subject::Canary(o.key().clone()));
     owned.chain(canaries).chain(workloads).chain(nodes).chain(commits).chain(records).collect()
 }
 
@@ -428,7 +433,9 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
 /// The observations of a release change every few seconds, and are in no file.
 fn touched_by_release(view: &View, change: &Change) -> BTreeSet<Subject> {
     let [old, new] = [&change.old, &change.new].map(|record| Release::of(record.as_ref()?));
-    if old.map(|one| (&one.status, one.export())) == new.map(|one| (&one.status, one.export())) {
+    if new.is_some()
+        && old.map(|one| (&one.status, one.export())) == new.map(|one| (&one.status, one.export()))
+    {
         return BTreeSet::new();
     }
     let objects = canary::changed(change, view)

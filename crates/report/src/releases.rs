@@ -31,6 +31,7 @@ pub(crate) fn record_file(record: &Object) -> Option<Vec<u8>> {
 pub fn read_record(bytes: &[u8]) -> Option<Object> {
     let file = record_file(&Object::from_slice(bytes).ok()?)?;
     let record = Object::from_slice(&file).ok()?;
+    helm::record_problem(&record).is_none().then_some(())?;
     // An unencrypted revision is never exported, and nothing would show who wrote it.
     let is_revision = record.key().name.contains('.');
     let keys = record.view::<Secret>()?.data.as_ref()?.keys();

@@ -78,6 +78,11 @@ impl HealthLine {
         self.faulty && self.unavailable_since.is_some()
     }
 
+    /// Whether the object is a Deployment whose canary has an unreadable record.
+    pub fn is_held_deployment(&self) -> bool {
+        self.kind == "Deployment" && self.state == health::UNREADABLE
+    }
+
     /// The line at the given time: a workload that stays unavailable is faulty regardless of its
     /// pods' status, unless it is waiting for its turn.
     pub(super) fn at(mut self, now: Timestamp) -> Self {

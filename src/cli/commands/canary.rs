@@ -80,9 +80,15 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
                     .as_deref()
                     .is_none_or(|name| one.versions.iter().any(|v| v.deployment == bare(name)))
             });
-            output::print(common.output, &status.canaries, |all| match all.is_empty() {
+            let held = status.unhealthy.iter().filter(|line| {
+                line.is_held_deployment()
+                    && deployment.as_deref().is_none_or(|name| line.name == bare(name))
+            });
+            let mut lines = Vec::from_iter(held.map(|line| line.sentence() + "\n"));
+            lines.extend(status.canaries.iter().map(output::canary::describe));
+            output::print(common.output, &status.canaries, |_| match lines.is_empty() {
                 true => "no canary or blue-green release is in progress\n".to_owned(),
-                false => Vec::from_iter(all.iter().map(output::canary::describe)).join("\n"),
+                false => lines.join("\n"),
             })
         }
         Subcommand::Promote { full, override_freeze, target } => {

@@ -232,11 +232,13 @@ fn unreadable_record_is_shown_in_status_and_never_replaces_a_password() {
     rebuilt.verdict().unwrap();
     assert_eq!(rebuilt.generated(), first);
 
-    let damage = format!(r#"{{"stringData":{{"{}":"["}}}}"#, mainstay::kinds::helm::INDEX_KEY);
-    cluster.kubectl(&format!("patch secret -n kube-system {name} -p {damage}")).unwrap();
-    assert_has(&cluster.mainstay("status"), &format!("{name}: RecordUnreadable"));
-    assert_has(&cluster.set_values("greeting: second\n").unwrap_err(), &file);
-    cluster.kubectl(&format!("replace -f {}", status_branch.join(&file).display())).unwrap();
+    for key in [mainstay::kinds::helm::INDEX_KEY, mainstay::kinds::helm::SEALED_KEY] {
+        let damage = format!(r#"{{"stringData":{{"{key}":"["}}}}"#);
+        cluster.kubectl(&format!("patch secret -n kube-system {name} -p {damage}")).unwrap();
+        assert_has(&cluster.mainstay("status"), &format!("{name}: RecordUnreadable"));
+        assert_has(&cluster.set_values(&format!("greeting: {key}\n")).unwrap_err(), &file);
+        cluster.kubectl(&format!("replace -f {}", status_branch.join(&file).display())).unwrap();
+    }
     cluster.set_values("greeting: third\n").unwrap();
     assert_eq!(cluster.generated(), first);
     assert!(!cluster.mainstay("status").contains("RecordUnreadable"));

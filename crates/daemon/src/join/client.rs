@@ -11,19 +11,22 @@ use tokio::time::Instant;
 
 use crate::error::Error;
 
-/// Response limits. A response can be slow while Raft adds a new server, which may copy a snapshot.
-/// It contains only certificates and a configuration.
+/// Response limits. A response contains only certificates and a configuration.
 const LIMITS: RequestLimits = RequestLimits {
     connect: Duration::from_secs(10),
     answer: Duration::from_secs(300),
     bytes: 1 << 20,
 };
 
-/// The limits for a certificate. A leader whose host fails never closes the connection.
+/// The limits for a request that is repeated. A leader whose host fails never closes the
+/// connection.
 const JOIN_LIMITS: RequestLimits = RequestLimits { answer: Duration::from_secs(30), ..LIMITS };
 
 /// How long a host keeps trying while the servers elect a leader or are busy.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// The same for a new server, which may have to copy a snapshot.
+const MEMBER_TIME_MAX: Duration = Duration::from_secs(420);
 
 /// The same if no server was ever reached: enough for a restart, and short for a wrong address.
 const UNREACHED_TIME_MAX: Duration = Duration::from_secs(15);
@@ -68,29 +71,29 @@ impl JoinClient {
         path: &str,
         request: &JoinRequest,
     ) -> Result<JoinResponse, Error> {
-        self.post_with_retries(path, request, JOIN_LIMITS).await
+        self.post_with_retries(path, request, RETRY_TIME_MAX).await
     }
 
     /// Requests Raft membership, and returns the members. A repeated request continues the first.
     pub(super) async fn add_member(&self, request: &MemberRequest) -> Result<Vec<String>, Error> {
-        self.post_with_retries("/mainstay/v1/members", request, LIMITS).await
+        self.post_with_retries("/mainstay/v1/members", request, MEMBER_TIME_MAX).await
     }
 
     async fn post_with_retries<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &impl Serialize,
-        limits: RequestLimits,
+        retry_time_max: Duration,
     ) -> Result<T, Error> {
         let mut first_failure = None;
         let mut time_max = UNREACHED_TIME_MAX;
         loop {
-            let error = match self.post_to_leader(path, body, limits).await {
+            let error = match self.post_to_leader(path, body, JOIN_LIMITS).await {
                 Err(error) if error.is_temporary() => error,
                 result => return result,
             };
             if self.was_reached(&error) {
-                time_max = RETRY_TIME_MAX;
+                time_max = retry_time_max;
             }
             if first_failure.get_or_insert_with(Instant::now).elapsed() >= time_max {
                 return Err(error);

@@ -96,7 +96,10 @@ pub(crate) fn plan(view: &View, candidate: &Candidate) -> Start {
     for key in
         planner.suspects().into_iter().filter(|key| canary::of_deployment(view, key).is_none())
     {
-        planner.consider(key, None, None);
+        match view.object(key).and_then(|live| canary::unreadable::holding(view, live)) {
+            Some(record) => planner.reject_new_version(key, record.key()),
+            None => planner.consider(key, None, None),
+        }
     }
     planner.finish()
 }
@@ -213,6 +216,21 @@ impl<'a> Planner<'a> {
         let own = Plan { strategy: earlier.status.strategy, steps: earlier.status.steps.clone() };
         let plan = self.requested_plan(&member.deployment).unwrap_or(own);
         self.add(member.clone(), plan);
+    }
+
+    /// Without its record, nothing says which version of a Deployment is stable, so it can only go
+    /// back to a version that has pods.
+    fn reject_new_version(&mut self, key: &Key, record: &Key) {
+        let Some(next) = self.next(key).and_then(template_of) else { return };
+        let has_pods = versions::replica_sets(self.view, key).any(|(object, set)| {
+            available(Some(object)) > 0 && has_template(set, next, &[CONFIG_REVISION, RESTARTED_AT])
+        });
+        if self.changes_template(key) && !has_pods {
+            let message = format!(
+                "{key} cannot get a new version while {record} cannot be read: see `mainstay status`"
+            );
+            self.start.problems.push(self.problem(key, message));
+        }
     }
 
     /// Adds a Deployment that is in no unfinished release, if its change needs one.

@@ -26,12 +26,17 @@ pub(crate) fn recalled(mirror: &Mirror) -> Result<(PreviousCluster, Vec<Object>)
     let mut records = Vec::new();
     // A record that is left out would mean new passwords.
     let unlimited = Limits { commit_bytes: u64::MAX, ..Limits::default() };
-    let is_record = |path: &str| path.ends_with(".json");
+    let is_record = |path: &str| {
+        let name = path.rsplit('/').next().unwrap_or_default();
+        name.ends_with(".json")
+            && (name.starts_with("helm-release-") || name.starts_with("canary-release-"))
+    };
     for file in reader.files(&tip, RELEASES, &is_record, &unlimited)?.files {
         let record = read_record(&reader.read(file.blob)?);
-        records.push(
-            record.ok_or_else(|| unreadable(&file.path, "it is not the record of a release"))?,
-        );
+        records
+            .push(record.ok_or_else(|| {
+                unreadable(&file.path, "it is not an intact record of a release")
+            })?);
     }
     for file in reader.files(&tip, report::canaries::CANARIES, &is_record, &unlimited)?.files {
         let record = canary::Release::import(&reader.read(file.blob)?);

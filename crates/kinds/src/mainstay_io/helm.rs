@@ -89,6 +89,9 @@ pub struct ReleaseIndex {
     pub revisions: Vec<ReleaseRevision>,
     /// The hooks that have succeeded or were not due, as object paths.
     pub finished_hooks: BTreeSet<String>,
+    /// A checksum of the encrypted part, which shows damage without a key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sealed_checksum: Option<u64>,
 }
 
 /// One stored output of Helm.
@@ -128,16 +131,25 @@ pub fn record_problem(object: &Object) -> Option<String> {
     if !is_record(object) || name.contains('.') {
         return None;
     }
+    let checksum = || record_data(object, SEALED_KEY).map(model::fnv1a);
     let cause = match record_data(object, INDEX_KEY).map(serde_json::from_slice::<ReleaseIndex>) {
+        Some(Ok(index)) if index.sealed_checksum.is_some_and(|sum| Some(sum) != checksum()) => {
+            "its encrypted part is damaged".to_owned()
+        }
         Some(Ok(index)) if !index.release.is_empty() => return None,
         Some(Err(error)) => error.to_string(),
         _ => "it names no release".to_owned(),
     };
-    Some(format!(
+    Some(unreadable_record(name, &cause))
+}
+
+/// The message about a record that cannot be read.
+pub fn unreadable_record(name: &str, cause: &str) -> String {
+    format!(
         "cannot read the record of a Helm release ({cause}): restore releases/{name}.json from the \
          history of the status branch with `kubectl replace -f`, or discard its generated values \
          with `kubectl delete secret -n {RECORD_NAMESPACE} {name}`"
-    ))
+    )
 }
 
 impl ReleaseIndex {

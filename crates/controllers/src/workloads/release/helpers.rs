@@ -65,6 +65,15 @@ pub(super) fn sync(view: &View, release: &Release) -> Vec<Command> {
     batch.into_commands()
 }
 
+/// The preview Services whose record was deleted, each with the key of that record.
+pub(super) fn orphaned_previews(view: &View) -> impl Iterator<Item = (Key, &Object)> {
+    let services = view.of_kind(&GroupKind::of::<Service>(), None);
+    let created = services.filter(|one| view.origin(one.key()).is_none() && !one.is_terminating());
+    let previews = created
+        .filter_map(|one| Some((canary::record_key(one.meta().labels.as_ref()?.get(LABEL)?), one)));
+    previews.filter(|(record, _)| view.object(record).is_none())
+}
+
 fn metadata(release: &Release, set: &Object, key: &Key) -> ObjectMeta {
     ObjectMeta {
         name: Some(key.name.to_string()),

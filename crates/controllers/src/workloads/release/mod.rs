@@ -31,13 +31,17 @@ const NAME: &str = "canary-controller";
 pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
-    canary::records(view).map(|(record, _)| record.key().clone()).collect()
+    let deleted = helpers::orphaned_previews(view).map(|(record, _)| record);
+    canary::records(view).map(|(record, _)| record.key().clone()).chain(deleted).collect()
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let key = &change.key;
     if key.is::<Event>() || key.is::<Lease>() || key.is::<Node>() {
         return BTreeSet::new();
+    }
+    if canary::is_record(key) && change.new.is_none() {
+        return all(view);
     }
     let is_near = |release: &Release| {
         release.status.deployments.iter().any(|name| name.split('/').next() == Some(&key.namespace))
@@ -56,7 +60,10 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let Some((record, release)) =
         view.object(key).and_then(|record| Some((record, Release::of(record)?)))
     else {
-        return ReconcileResult::default();
+        let mut batch = Batch::default();
+        let previews = helpers::orphaned_previews(view).filter(|(record, _)| record == key);
+        previews.for_each(|(_, service)| batch.delete(service));
+        return batch.into_result(None);
     };
     let (mut batch, head) = (Batch::default(), view.head_of(&release.commit.source));
     if release.is_restored {

@@ -266,6 +266,7 @@ pub(super) fn change(
     for field in ["data", "binaryData"].into_iter().filter(|_| is_sealed) {
         now[field] = before[field].clone();
     }
+    let [before, after] = &with_shared_maps([before.clone(), after.clone()], &now);
     let delta = Delta::between(before, after);
     let scaler = controllers::autoscaler::of_workload(view, &request.key);
     if let Some(origin) = view.origin(&request.key).filter(|o| o.open || scaler.is_some()) {
@@ -288,6 +289,30 @@ pub(super) fn change(
         fields if fields.is_empty() => Ok(edit::Edit::Change(delta)),
         fields => Err(CommitFailure::Conflict { fields, other: last_author(view, &request.key) }),
     }
+}
+
+/// The manifests of a write that adds the first key of a map or removes the last one. If another
+/// write has added keys meanwhile, this one changes its own keys, and not the whole map.
+fn with_shared_maps(mut manifests: [Value; 2], now: &Value) -> [Value; 2] {
+    const MAPS: [(&str, &str); 5] = [
+        ("", "data"),
+        ("", "binaryData"),
+        ("/metadata", "labels"),
+        ("/metadata", "annotations"),
+        ("/spec/template/metadata", "annotations"),
+    ];
+    for (parent, name) in MAPS {
+        let pointer = format!("{parent}/{name}");
+        let current = now.pointer(&pointer).filter(|map| map.is_object());
+        if current.is_some() && current != manifests[0].pointer(&pointer) {
+            for fields in
+                manifests.iter_mut().filter_map(|one| one.pointer_mut(parent)?.as_object_mut())
+            {
+                fields.entry(name).or_insert_with(|| serde_json::json!({}));
+            }
+        }
+    }
+    manifests
 }
 
 /// The problem of a write that only sets a number of replicas which an autoscaler overrides.
