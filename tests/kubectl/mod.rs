@@ -29,6 +29,7 @@ mod rollback_rule;
 mod rollbacks;
 mod rollouts;
 mod runs;
+mod runtime_state;
 mod scaling;
 mod script;
 mod sealed;

@@ -42,6 +42,7 @@ mod codec;
 mod context;
 mod conversion;
 mod discovery;
+mod disown;
 mod failure;
 mod fairness;
 mod foreign;
@@ -84,6 +85,7 @@ pub use backend::{
 };
 pub use caller::{Peer, User};
 pub use canaries::{CanaryCommand, CanaryVerb};
+pub use disown::{DisownReport, DisownRequest};
 pub use failure::{Cause, Details, Failure};
 pub use foreign::is_foreign;
 pub use freeze::{FreezeReport, FreezeRequest};

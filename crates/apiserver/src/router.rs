@@ -19,8 +19,9 @@ use tower::{Service, ServiceExt};
 
 use crate::{
     Api, BODY_BYTES_MAX, Backend, Peer, RequestInfo, User, adopt, aggregation, audit, authn, authz,
-    canaries, cli_routes, discovery, failure, fairness, foreign, freeze, gate, headers, health,
-    manifest, metrics, monitoring, openapi, request, resources, reviews, terminal, tokens, top, ui,
+    canaries, cli_routes, discovery, disown, failure, fairness, foreign, freeze, gate, headers,
+    health, manifest, metrics, monitoring, openapi, request, resources, reviews, terminal, tokens,
+    top, ui,
 };
 
 /// The routes of a server. The TLS listener puts a [`Peer`] into the extensions of each request
@@ -48,8 +49,11 @@ fn tls(api: Api) -> Front {
         .merge(freeze::routes())
         .merge(adopt::routes())
         .merge(manifest::routes());
-    let closed =
-        closed.merge(terminal::routes()).merge(monitoring::routes()).merge(canaries::routes());
+    let closed = closed
+        .merge(terminal::routes())
+        .merge(monitoring::routes())
+        .merge(canaries::routes())
+        .merge(disown::routes());
     let closed = closed.merge(metrics::routes());
     let open = Router::new()
         .route("/healthz", get(health::live))

@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
 };
 
-use kinds::{GitReference, NoticeKind, OnFailure, PathDeadline, VerifySpec};
+use kinds::{GitReference, HealthCheckExpr, NoticeKind, OnFailure, PathDeadline, VerifySpec};
 use model::Cidr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -233,6 +233,10 @@ pub struct SourceConfig {
     /// Per-path overrides of `timing.commitDeadlineSeconds`. The longest deadline among the paths
     /// that a commit changes applies.
     pub deadlines: Vec<PathDeadline>,
+    /// CEL rules for the health of custom kinds, for all sources. They replace the standard
+    /// conditions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub health_check_exprs: Vec<HealthCheckExpr>,
     /// File containing the OpenSSH private key (Ed25519, no passphrase) that mainstay uses to sign
     /// its own commits. Servers accept this signature in addition to those in `verify`.
     pub signing_key_file: Option<PathBuf>,
@@ -247,6 +251,10 @@ pub struct SourceConfig {
     /// rebuilt from the repository does not know its nodes or the addresses of its Services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status_branch: Option<bool>,
+    /// Whether to push the Secrets and PVCs of operators, sealed, to the `mainstay/recovery` branch,
+    /// and to restore them from it in a new cluster. Defaults to the value of `statusBranch`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery_record: Option<bool>,
     /// Maximum pushes of the status branch and notes in any minute: at least 2, or 0 for no limit.
     /// Defaults to 6, or no limit for a local repository.
     #[serde(skip_serializing_if = "Option::is_none")]

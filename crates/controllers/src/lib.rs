@@ -65,6 +65,7 @@ pub const CONTROLLERS: &[Controller] = &[
     workloads::cron_job::CONTROLLER,
     delivery::hook::CONTROLLER,
     delivery::unused_config::CONTROLLER,
+    delivery::recovery::CONTROLLER,
     storage::ephemeral::CONTROLLER,
     cluster::scheduler::CONTROLLER,
     storage::claim::CONTROLLER,

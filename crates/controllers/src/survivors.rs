@@ -155,7 +155,11 @@ pub(super) fn keep(pod: &Object, node: &NodeName, survivor: &Survivor) -> Vec<Co
 /// The reason why a survivor was not adopted.
 fn why_not(view: &View, node: &NodeName, survivor: &Survivor) -> String {
     let Some(home) = home(&survivor.pod) else {
-        return "Job pods are never adopted".to_owned();
+        let operated = survivor.pod.controller().filter(|owner| health::is_custom(&owner.kind));
+        return operated.map_or_else(
+            || "Job pods are never adopted".to_owned(),
+            |owner| format!("the operator of {} {} creates a new pod", owner.kind.kind, owner.name),
+        );
     };
     if is_ending(survivor) {
         return "it is not running or was deleted".to_owned();

@@ -33,9 +33,9 @@ use crate::{
     deletion::{Pruning, Removal},
     dropped, failure,
     failure::{FAILED_BEFORE, RETRY_TRAILER},
-    freeze, hook_selection, ingress_class, order, purpose,
+    freeze, hook_selection, ingress_class, order, purpose, recovery, restart,
     rollback::retention,
-    rollout, source_order, source_policy, stopped, storage,
+    rollout, runtime_fields, source_order, source_policy, stopped, storage,
 };
 pub use crate::{
     candidate::{Candidate, Facts, PerCommit, differs},
@@ -139,6 +139,7 @@ pub fn candidate(
     // Further problems would tell a team about objects that it is not allowed to manage.
     wanted.retain(|desired| source_policy::allows(name, source, desired.object.key()));
     storage::unbind(&mut wanted);
+    problems.extend(runtime_fields::merge_all(view, &kinds, manifests, &mut wanted));
     let hooks = hook_selection::select(view, manifests, purpose, &mut wanted, &mut deletes);
     problems.extend(storage::scaled_away(view, &wanted, &trailers, &approved));
     let touched = wanted.iter().filter(|desired| differs(view, desired));
@@ -168,6 +169,7 @@ pub fn candidate(
         readable(desired)
             .or_else(|| ingress_class::unknown(view, manifests, desired))
             .or_else(|| crate::network_plugin::unneeded(desired))
+            .or_else(|| runtime_fields::unknown_write_mode(desired))
     }));
     if problems.is_empty() {
         problems.extend(commit_policy::broken_rules(view, &kinds, &wanted, |d| differs(view, d)));
@@ -200,6 +202,7 @@ pub fn candidate(
         deadline_seconds: settings.deadline_seconds,
         on_failure: settings.on_failure,
         dropped: Vec::new(),
+        recovered: Vec::new(),
         reverts: per_commit.reverts,
         previously_healthy: Vec::new(),
         releases: manifests.releases().cloned().collect(),
@@ -380,8 +383,9 @@ fn is_applied(view: &View, desired: &DesiredObject) -> bool {
 /// The warning about an unencrypted Secret in Git, with the command that seals it.
 fn readable(desired: &DesiredObject) -> Option<Problem> {
     let (key, origin) = (desired.object.key(), &desired.origin);
-    let secret = desired.object.view::<Secret>()?;
-    let says = secret.data.as_ref().is_some_and(|data| !data.is_empty());
+    let secret = Some(&desired.object).filter(|_| key.is::<Secret>())?;
+    let manifest = kinds::ownership::RuntimeFields::of(secret).removed_from(secret.value());
+    let says = manifest["data"].as_object().is_some_and(|data| !data.is_empty());
     let is_of_chart = kinds::helm::release_of(&desired.object).is_some();
     if !says || is_of_chart || desired.object.annotation(Seal::NAME).is_some() {
         return None;
@@ -498,6 +502,7 @@ pub fn admit(
             retried_content: candidate.retried_content.clone(),
             reverts: candidate.reverts.clone(),
             scaled_to_zero: stopped::by_commit(view, candidate.purpose, &changed),
+            not_restarted: restart::not_restarted(view, candidate, &changed),
             ..CommitRollout::default()
         }),
         unpushed: candidate.unpushed.clone(),
@@ -517,6 +522,7 @@ pub fn admit(
     let mut commands = freeze::displaced(view, &candidate.name())?;
     commands.extend(dropped::events(view, candidate));
     commands.extend(storage::deletion::of_commit(view, candidate));
+    commands.extend(recovery::restore_before(view, &changed, &candidate.recovered));
     let record = record(candidate, status)?;
     commands.extend(adopt(view, candidate, &record, source_object.as_ref(), &changed));
     Ok(commands)

@@ -95,6 +95,8 @@ pub struct Candidate {
     pub reverts: Vec<String>,
     /// For the first commit of a rebuilt cluster: the healthy heads of the previous cluster.
     pub previously_healthy: Vec<String>,
+    /// The [recovery records](crate::recovery) of the deletions that the commit reverts.
+    pub recovered: Vec<Key>,
     /// What the commit says about canary and blue-green releases.
     pub canary: CanaryRequest,
     /// The Helm releases, which are recorded before the commit is applied.

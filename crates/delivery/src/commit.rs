@@ -21,7 +21,7 @@ use crate::{
     blocked, canaries, commit_conditions, commit_timings, failure,
     failure::{PROBLEMS_MAX, RevertOutcome},
     health::{health_summary, is_current},
-    key_of, rollout, rollout_status,
+    key_of, restart, rollout, rollout_status,
     rollout_status::{Unready, with_more},
     stopped, unpushed,
 };
@@ -88,7 +88,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
         return plan_source(view, &name, head, inputs);
     }
     let mut status = commit.status.clone();
-    if rollout::is_open(&status) {
+    if rollout::is_open(&status) || restart::is_watched(&status) {
         return ReconcileResult::default();
     }
     supersede(&mut status, &head.commit);
@@ -112,33 +112,49 @@ fn plan_source(
     let (mut commands, mut has_rollouts) = (Vec::new(), false);
     for (name, _, Commit { status, .. }) in view.commits_of(source) {
         has_rollouts |= rollout::is_open(status) || rollout::awaits_rollback(status);
-        if name == *running || rollout::is_open(status) || status.pending_rollback().is_some() {
+        if name == *running
+            || rollout::is_open(status)
+            || restart::is_watched(status)
+            || status.pending_rollback().is_some()
+        {
             judged.insert(name.id, status.clone());
         } else if follows_head(&name, status, pending) {
             commands.extend(follow_revert(view, &name, status, head));
         }
     }
-    let health = health_summary(view, source);
+    let mut health = health_summary(view, source);
+    let mut wake_at = Vec::new();
+    for (waiting, until) in judged
+        .get(&running.id)
+        .into_iter()
+        .flat_map(|status| restart::awaiting_reloader(view, status, inputs))
+    {
+        health.waiting.push(waiting);
+        wake_at.push(until);
+    }
     let unready = health.waiting.into_iter().map(|waiting| {
         let membership = has_rollouts.then(|| rollout::membership(view, source, &waiting.key));
-        Unready { membership: membership.flatten(), waiting }
+        Unready { membership: membership.flatten(), by_restart: None, waiting }
     });
     let mut unfinished: Vec<Unready> = unready.collect();
+    unfinished.iter_mut().for_each(|one| restart::attribute(view, &judged, one, inputs));
     let unready_count = unfinished.len();
     if has_rollouts {
         let stopped = stopped::all(view, source).into_iter().filter(|key| is_current(view, key));
         unfinished.extend(stopped.map(|key| Unready {
             membership: rollout::membership(view, source, &key),
+            by_restart: None,
             waiting: stopped::waiting(view, key),
         }));
     }
     // A workload that is scaled to zero is healthy, although its rollout has not finished.
     let unready = &unfinished[..unready_count];
-    let mut wake_at = Vec::new();
     for (id, status) in &mut judged {
         let name = CommitName::new(source, id);
         if rollout::is_open(status) {
             wake_at.extend(rollout_status::update(view, &name, status, &unfinished, inputs));
+        } else if restart::is_watched(status) {
+            wake_at.extend(restart::update(view, &name, status, unready, inputs));
         }
         blocked::update(view, &name, status);
         // A rejected commit, and one that is rolled back, keeps its state.
@@ -182,7 +198,7 @@ fn write(view: &View, name: &CommitName, mut status: CommitStatus, now: Timestam
     let mut commands = Vec::new();
     let mut batch = Batch::default();
     batch.status(object, &status);
-    let has_failed = rollout::is_open(&commit.status)
+    let has_failed = (rollout::is_open(&commit.status) || restart::is_watched(&commit.status))
         && status.rollout.as_ref().is_some_and(|rollout| rollout.state == RolloutState::Failed);
     if has_failed {
         batch.warning(object, CONTROLLER.name, "RolloutFailed", status.message.clone());
@@ -231,6 +247,9 @@ fn share_failures(view: &View, source: &str, judged: &mut BTreeMap<CommitId, Com
         shared.extend(others.map(|id| (id, bad.clone())));
     }
     for (id, bad) in shared {
+        if let Some(rollout) = judged.get_mut(&id).and_then(|status| status.rollout.as_mut()) {
+            rollout.not_restarted.clear();
+        }
         // A rollout that has ended is superseded already.
         let Some(status) = judged.get_mut(&id).filter(|status| rollout::is_open(status)) else {
             continue;

@@ -176,6 +176,10 @@ pub(crate) fn prune(view: &View, removal: Removal<'_>) -> Pruning {
         );
         pruning.warnings.push(at_origin(view, key, message));
     }
+    // `mainstay disown` has given these to their controller.
+    let is_disowned =
+        |key: &mut Key| view.object(key).and_then(kinds::ownership::creator).is_some();
+    pruning.left.extend(keys.extract_if(.., is_disowned));
     if keys.is_empty() || spec.disabled {
         return pruning;
     }

@@ -11,7 +11,7 @@ use k8s_openapi::api::{
 };
 use kinds::{HookPhase, order};
 use model::{Key, Object, Problem, Timestamp};
-use state::{Ending, View};
+use state::{Ending, Origin, View};
 
 /// The pods of a workload's newest version.
 pub(crate) fn version<'a>(view: &'a View, object: &'a Object) -> Vec<&'a Object> {
@@ -53,8 +53,8 @@ pub(crate) struct Waiting {
     pub(crate) problem: Problem,
 }
 
-/// Checks all workloads of a source. Objects without a state of their own are at their desired
-/// state as soon as they are stored.
+/// Checks all workloads and custom resources of a source. Other objects are at their desired state
+/// as soon as they are stored.
 pub(crate) fn health_summary(view: &View, source: &str) -> HealthSummary {
     let mut summary = HealthSummary { count: 0, waiting: Vec::new() };
     let head = view.head_of(source).and_then(|head| view.commit_of(source, &head.commit));
@@ -86,7 +86,33 @@ pub(crate) fn health_summary(view: &View, source: &str) -> HealthSummary {
             }
         }
     }
+    for (key, origin) in custom_resources(view).filter(|(_, origin)| origin.source == source) {
+        let Some(object) = view.object(key) else { continue };
+        let own = health::of(view, object);
+        summary.count += usize::from(own.reason != health::NOT_REPORTED);
+        let Some(health) = (!own.settled).then(|| health::shortfall(view, object)).flatten() else {
+            continue;
+        };
+        // Its pods get the deadline of the commit to start, as those of a workload do.
+        let is_starting =
+            !ran && !own.is_faulty && !health::owned_workloads(view, object).is_empty();
+        let (file, line, message) =
+            (origin.file.clone(), origin.line, format!("{key}: {}", health.text));
+        summary.waiting.push(Waiting {
+            key: key.clone(),
+            failed: health.failed,
+            reason: health.reason,
+            away_since: health.unavailable_since.filter(|_| !is_starting),
+            problem: Problem { file, line, message, ..Problem::default() },
+        });
+    }
     summary
+}
+
+/// The custom resources that come from Git.
+pub(crate) fn custom_resources(view: &View) -> impl Iterator<Item = (&Key, &Origin)> {
+    let kinds = view.kinds().custom().map(|info| info.group_kind()).filter(health::is_custom);
+    kinds.flat_map(|kind| view.origins_of(&kind))
 }
 
 /// Whether an object exists and is at its desired state.

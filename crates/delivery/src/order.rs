@@ -12,17 +12,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use health::is_custom;
 use k8s_openapi::api::{
     batch::v1::Job,
     coordination::v1::Lease,
     core::v1::{Event, Node, Pod},
 };
-use kinds::{Commit, CommitStatus, HookPhase, Order, RolloutState, is_workload, order};
+use kinds::{Commit, CommitStatus, GitSource, HookPhase, Order, RolloutState, is_workload, order};
 use model::{CommitId, Key, Object, Problem};
 use render::Manifests;
 use state::{Change, DesiredObject, Origin, View};
 
-use crate::{canaries, health::is_current, rollout, rollout::RolloutOrder};
+use crate::{
+    canaries,
+    health::{custom_resources, is_current},
+    rollout,
+    rollout::RolloutOrder,
+};
 
 /// Why a workload that has not started yet is not allowed to start; `None` if it can start.
 ///
@@ -176,18 +182,23 @@ fn hold_in_phase(
     unready.find(is_awaited).map(|other| format!("waiting for {other}"))
 }
 
-/// The workloads of an object's chain, with their waves; `with_plain` adds the workloads without an
-/// order.
+/// The workloads and custom resources of an object's chain, with their waves; `with_plain` adds
+/// those without an order.
 fn chain<'a>(
     view: &'a View,
     origin: &'a Origin,
     with_plain: bool,
 ) -> impl Iterator<Item = (&'a Key, i32)> {
-    let ordered = view.ordered().filter(|key| is_workload(key)).filter_map(move |key| {
-        let order = view.object(key).map(order).unwrap_or_default();
-        (phase(&order) == HookPhase::Sync).then_some((key, order.wave))
-    });
-    let plain = with_plain.then(|| workloads(view)).into_iter().flatten();
+    let ordered = view.ordered().filter(|key| is_workload(key) || is_custom(&key.kind)).filter_map(
+        move |key| {
+            let order = view.object(key).map(order).unwrap_or_default();
+            (phase(&order) == HookPhase::Sync).then_some((key, order.wave))
+        },
+    );
+    let plain = with_plain
+        .then(|| workloads(view).chain(custom_resources(view).map(|(key, _)| key)))
+        .into_iter()
+        .flatten();
     let plain = plain.filter(|key| !view.is_ordered(key));
     let with_workloads = |key: &&Key| {
         !view.is_hook(key) || view.object(key).is_none_or(|o| phase(&order(o)) == HookPhase::Sync)
@@ -245,6 +256,9 @@ fn waiters_in_git(change: &Change, view: &View) -> BTreeSet<Key> {
     if view.ordered().next().is_none() {
         return found;
     }
+    if affects_custom_health(change, view) {
+        found.extend(workloads(view).cloned());
+    }
     let by_name = view
         .ordered()
         .filter(|other| view.object(other).is_some_and(|object| order(object).after.contains(key)));
@@ -263,6 +277,21 @@ fn waiters_in_git(change: &Change, view: &View) -> BTreeSet<Key> {
         None => {}
     }
     found
+}
+
+/// Whether a change is to a health rule, to a custom resource, or to a workload that one controls.
+fn affects_custom_health(change: &Change, view: &View) -> bool {
+    let rules = |one: &Option<Object>| {
+        Some(one.as_ref()?.view::<GitSource>()?.spec.health_check_exprs.clone())
+    };
+    let is_custom_owned =
+        |one: &Object| one.controller().is_some_and(|owner| is_custom(&owner.kind));
+    let is_concerned = is_custom(&change.key.kind)
+        || rules(&change.old) != rules(&change.new)
+        || is_workload(&change.key) && change.old.iter().chain(&change.new).any(is_custom_owned);
+    // Once the applied commits have been healthy, nothing waits.
+    let mut heads = view.heads().filter_map(|(source, head)| view.commit_of(source, &head.commit));
+    is_concerned && heads.any(|commit| commit.status.timings.healthy_at.is_none())
 }
 
 /// Whether a change of a Commit may end the order of its rollout, or that of an earlier one.

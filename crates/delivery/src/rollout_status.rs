@@ -20,6 +20,8 @@ use crate::{
 pub(crate) struct Unready {
     pub(crate) waiting: Waiting,
     pub(crate) membership: Option<Membership>,
+    /// The completed rollout with whose configuration it has been restarted.
+    pub(crate) by_restart: Option<Membership>,
 }
 
 /// The deadline for a commit to become healthy. It starts again at the end of a release.
@@ -47,7 +49,7 @@ pub(crate) fn update(
     let deadline = deadline(view, &name.source, status, inputs.now, inputs);
     let rollout = status.rollout.as_mut()?;
     let mut members = Vec::new();
-    for Unready { waiting, membership } in unready {
+    for Unready { waiting, membership, .. } in unready {
         match membership {
             Some(member) if member.owner == name.id => members.push((waiting, member)),
             Some(member) if member.commits.contains(&name.id) => {
@@ -78,8 +80,9 @@ pub(crate) fn update(
     }
     if failed.is_empty() && deadline <= inputs.now {
         // A workload that only waits for others has not failed itself, and a release has its own
-        // deadlines.
+        // deadlines. A custom resource starts no revert, not even through those that wait for it.
         let is_stuck = canaries::is_in_progress(view, &name.source)
+            || unready.iter().any(|one| health::is_custom(&one.waiting.key.kind))
             || members.iter().any(|(waiting, _)| waiting.reason != WAITING);
         let late = members.iter().filter(|(waiting, _)| {
             !is_stuck || ![WAITING, canary::IN_PROGRESS].contains(&&*waiting.reason)
@@ -104,7 +107,7 @@ pub(crate) fn with_more(message: &str, count: usize) -> String {
 }
 
 /// The failure of a workload that will not become ready, or else the time of its next check.
-fn early_failure<'a>(
+pub(crate) fn early_failure<'a>(
     view: &View,
     waiting: &'a Waiting,
     membership: &'a Membership,
@@ -127,7 +130,7 @@ fn early_failure<'a>(
     }
 }
 
-fn fail(
+pub(crate) fn fail(
     view: &View,
     name: &CommitName,
     status: &mut CommitStatus,

@@ -1,4 +1,5 @@
-//! The condition of the main source that says why the remote rejects the status branch or notes.
+//! The conditions of the main source that say why the remote lacks the status branch, the notes or
+//! the recovery record.
 
 use controller_core::condition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -16,11 +17,36 @@ pub fn record(
     refusal: Option<&str>,
     now: Timestamp,
 ) -> Result<Option<Command>, ObjectError> {
-    let Some(live) = view.object(&Key::of::<GitSource>("", MAIN_SOURCE)) else { return Ok(None) };
-    let Some(before) = live.view::<GitSource>() else { return Ok(None) };
     let message =
         refusal.map(|refusal| format!("cannot push the status branch and notes: {refusal}"));
-    let known = before.status.conditions.iter().find(|c| c.type_ == STATUS_PUSHED);
+    set_condition(view, STATUS_PUSHED, "PushRefused", message, now)
+}
+
+/// The same for the reason why the recovery record is not up to date in Git.
+pub fn record_recovery(
+    view: &View,
+    cause: Option<&str>,
+    now: Timestamp,
+) -> Result<Option<Command>, ObjectError> {
+    let message = cause.map(|cause| {
+        format!(
+            "a rebuild would lack the Secrets and PVCs of operators: {cause}; to accept that, set \
+             source.recoveryRecord to false"
+        )
+    });
+    set_condition(view, "RecoveryRecordPushed", "RecoveryRecordNotPushed", message, now)
+}
+
+fn set_condition(
+    view: &View,
+    type_: &str,
+    reason: &str,
+    message: Option<String>,
+    now: Timestamp,
+) -> Result<Option<Command>, ObjectError> {
+    let Some(live) = view.object(&Key::of::<GitSource>("", MAIN_SOURCE)) else { return Ok(None) };
+    let Some(before) = live.view::<GitSource>() else { return Ok(None) };
+    let known = before.status.conditions.iter().find(|c| c.type_ == type_);
     if known.map(|known| &known.message) == message.as_ref() {
         return Ok(None);
     }
@@ -29,16 +55,16 @@ pub fn record(
     match message {
         Some(message) => {
             let refused = Condition {
-                type_: STATUS_PUSHED.to_owned(),
+                type_: type_.to_owned(),
                 status: "False".to_owned(),
-                reason: "PushRefused".to_owned(),
+                reason: reason.to_owned(),
                 message,
                 last_transition_time: now.to_time(),
                 observed_generation: None,
             };
             condition::set(conditions, refused);
         }
-        None => conditions.retain(|c| c.type_ != STATUS_PUSHED),
+        None => conditions.retain(|c| c.type_ != type_),
     }
     let (object, expect) = (Object::of(&source)?, Expect::At(live.revision()));
     Ok(Some(Command::Write(vec![Op::Put { object, expect, part: Part::Status }])))

@@ -163,6 +163,14 @@ impl Reader {
         Commit::of(&find_commit(&self.repo, id)?)
     }
 
+    /// `tip` and its ancestors, each before its parents. At most [`HISTORY_COMMITS_MAX`] commits.
+    pub fn ancestors(&self, tip: &CommitId) -> Result<Vec<Commit>> {
+        let mut walk = self.repo.revwalk()?;
+        walk.set_sorting(Sort::TOPOLOGICAL | Sort::TIME)?;
+        walk.push(find_commit(&self.repo, tip)?.id())?;
+        walk.take(HISTORY_COMMITS_MAX).map(|id| Commit::of(&self.repo.find_commit(id?)?)).collect()
+    }
+
     /// The first-parent history after `after` up to `tip`, newest first.
     ///
     /// Without `after`, the whole first-parent history. At most [`HISTORY_COMMITS_MAX`] commits.

@@ -89,6 +89,8 @@ pub const PLAN_NOTES_REFERENCE: &str = "refs/notes/mainstay-plan";
 pub const STATUS_BRANCH: &str = "mainstay/status";
 /// The branch with the commits that the status branch had before its history was truncated.
 pub const EARLIER_STATUS_BRANCH: &str = "mainstay/status-earlier";
+/// The branch with the sealed Secrets and PVCs of operators. It has one commit.
+pub const RECOVERY_BRANCH: &str = "mainstay/recovery";
 
 #[cfg(test)]
 mod tests;

@@ -1,19 +1,39 @@
 //! Limits the history of the status branch: the branch restarts from its current files, and its
-//! commits are kept on a second branch until the next truncation.
+//! commits are kept on a second branch until the next truncation. Other branches keep no history.
 
 use std::{sync::PoisonError, time::Duration};
 
 use git2::{Oid, Repository};
+use model::CommitId;
 
 use super::{
     commit::{Message, Person},
     error::Result,
     exchange::Deadline,
     mirror::{Mirror, target, tracking},
-    status::commit,
+    status::{changed, commit},
 };
 
 impl Mirror {
+    /// Replaces a branch that is at `tip` by one commit with one file. Returns whether it was there.
+    pub fn overwrite(
+        &self,
+        branch: &str,
+        tip: Option<&CommitId>,
+        file: (&str, Vec<u8>),
+        message: &Message,
+        by: &Person,
+        within: Duration,
+    ) -> Result<bool> {
+        let branch = self.own_branch(branch)?;
+        let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
+        let (repo, signature) = (self.repository()?, by.signature()?);
+        let tree = changed(&repo, None, &[(file.0.to_owned(), Some(file.1))].into())?;
+        let root = commit(&repo, None, tree, message, &signature, &signature, self.key.as_ref())?;
+        let tip = tip.map(|tip| Oid::from_str(tip.as_str())).transpose()?;
+        self.replace(&repo, &branch, tip, root, Deadline::after(within))
+    }
+
     /// If `branch` has more than `commits_max` commits, moves them to the branch `earlier`, and
     /// leaves one commit with the same files and trailers. Returns whether it did.
     ///

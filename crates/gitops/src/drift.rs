@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use delivery::drift;
+use delivery::{drift, recovery};
 use model::Key;
 
 use super::source::SourceSync;
@@ -36,7 +36,10 @@ impl SourceSync {
         if let Some(problem) = candidate.problems.first() {
             return Err(Error::Back(problem.to_string()));
         }
-        for command in drift::put_back(&candidate.wanted, &due)? {
+        let created =
+            Vec::from_iter(candidate.wanted.iter().filter(|one| due.contains(one.object.key())));
+        let generated = recovery::restore_before(view, &created, &[]);
+        for command in generated.into_iter().chain(drift::put_back(&candidate.wanted, &due)?) {
             done(self.store.propose(vec![command]).await?)?;
         }
         let view = self.store.view();

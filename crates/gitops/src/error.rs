@@ -33,6 +33,14 @@ pub enum Error {
     /// A webhook that must review an object of the commit does not respond.
     #[error("{0}")]
     Webhook(Problem),
+    /// The recovery record of a previous cluster is damaged, or sealed for another key.
+    #[error(
+        "cannot decrypt the Secrets and PVCs of operators on the branch mainstay/recovery: add the previous cluster's key to source.decryption.ageKeyFile, or delete the branch to continue without them"
+    )]
+    UnreadableRecoveryRecord,
+    /// The recovery record cannot be written.
+    #[error("{0}")]
+    RecoveryRecord(String),
     /// A rebuild cannot read the record of a Helm release or a canary on the status branch.
     #[error(
         "cannot read {file} on the status branch ({cause}): restore it from the branch's history, or remove it to continue without its generated values or its canary"
@@ -67,7 +75,7 @@ pub(crate) fn reason_of(error: &Error) -> &'static str {
         Error::Git(git::Error::Corrupt { .. }) => "Corrupt",
         Error::Git(git::Error::Oversized { .. }) => "TooLarge",
         Error::Git(_) => "GitFailed",
-        Error::UnreadableRecord { .. } => "RecordUnreadable",
+        Error::UnreadableRecord { .. } | Error::UnreadableRecoveryRecord => "RecordUnreadable",
         Error::Webhook(_) => "WebhookFailed",
         _ => "NotRecorded",
     }

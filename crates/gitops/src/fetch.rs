@@ -19,7 +19,12 @@ const INTERVAL_SECONDS: i64 = 30;
 impl SourceSync {
     /// Fetches from the remote.
     pub(crate) async fn fetch(&self) -> Result<git::Fetched, Error> {
-        self.fetch_within(self.fetch_time).await
+        let fetched = self.fetch_within(self.fetch_time).await;
+        let applied = || unpushed::base(&self.store.view(), &self.name);
+        if let Some(tip) = fetched.as_ref().ok().map(|one| one.tip.clone()).or_else(applied) {
+            self.list_committing_accounts(tip).await;
+        }
+        fetched
     }
 
     pub(crate) async fn fetch_within(&self, within: Duration) -> Result<git::Fetched, Error> {

@@ -28,6 +28,7 @@
 
 mod apply;
 mod clock;
+mod committing_accounts;
 mod drift;
 mod error;
 mod fetch;

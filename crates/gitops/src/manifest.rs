@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::PoisonError};
 
+use kinds::ownership::WrittenFields;
 use model::Key;
 use render::edit::{self, Repository, Rewritten};
 use report::{
@@ -18,6 +19,20 @@ use crate::{
 };
 
 impl SourceSync {
+    /// The fields of an object's manifest; `None` if the mirror lacks the applied commit.
+    pub async fn written_fields(&self, key: Key, view: &View) -> Option<WrittenFields> {
+        let (head, cache) = (view.head_of(&self.name)?.commit.clone(), self.render_cache.clone());
+        let find = move |repository: &mut SourceRepository| {
+            let rendered = repository.render(&head).ok()?;
+            let manifests = rendered
+                .manifests()
+                .with_custom(repository.context.view.kinds(), &mut Default::default());
+            cache.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(rendered);
+            Some(manifests.object(&key)?.written_fields)
+        };
+        self.in_repository(view, find).await.ok()?
+    }
+
     /// The report with all files; `None` if the object is not in the applied commit.
     pub async fn manifest(&self, key: Key, view: &View) -> Result<Option<ManifestReport>, Error> {
         let Some(head) = view.head_of(&self.name).map(|head| head.commit.clone()) else {
@@ -55,7 +70,8 @@ fn locate(
     let (live, kinds) = (base.view.object(key)?, repository.kinds);
     let found = now.manifests.with_custom(kinds, &mut Default::default()).object(key)?;
     let desired = redacted(live, edit::as_in_file(repository, now, &found.object));
-    let synced = kinds.adopt(live, &found.object).unwrap_or(found.object);
+    let synced = delivery::runtime_fields::merged(live, &found.object, &found.written_fields);
+    let synced = kinds.adopt(live, &synced).unwrap_or(synced);
     let mut comparable =
         Comparable { desired: redacted(live, synced.value()), live: redacted(live, live.value()) };
     if key.kind == model::GroupKind::new("", "Pod") {

@@ -90,7 +90,7 @@ impl SourceSync {
     }
 
     /// Before the cluster's first commit: reads what a previous cluster has left on the status
-    /// branch, and restores its Helm releases and canaries.
+    /// branch, and restores its Helm releases, its canaries and what its operators generated.
     async fn recall_previous_cluster(&self) -> Result<Option<PreviousCluster>, Error> {
         if !self.is_main() || self.store.view().head().is_some() {
             return Ok(None);
@@ -105,6 +105,9 @@ impl SourceSync {
             "read the service and node records of the previous cluster from Git"
         );
         self.restore_releases(records).await?;
+        if self.has_recovery_record {
+            self.restore_recovery_record().await?;
+        }
         Ok(Some(before))
     }
 

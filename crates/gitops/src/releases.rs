@@ -81,7 +81,7 @@ impl SourceSync {
         self.reseal_releases().await
     }
 
-    async fn propose_each(&self, commands: Vec<Command>) -> Result<(), Error> {
+    pub(crate) async fn propose_each(&self, commands: Vec<Command>) -> Result<(), Error> {
         for command in commands {
             done(self.store.propose(vec![command]).await?)?;
         }

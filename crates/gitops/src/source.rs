@@ -46,6 +46,8 @@ pub struct SourceSync {
     charts: Arc<Charts>,
     /// Seconds to wait for the nodes of a previous cluster.
     pub(crate) return_seconds: i64,
+    /// Whether the recovery record is pushed and restored.
+    pub(crate) has_recovery_record: bool,
     /// The timeout for one fetch.
     pub(crate) fetch_time: Duration,
     /// The last commit that was read.
@@ -89,6 +91,7 @@ impl SourceSync {
             unit_signature: None,
             keyring,
             return_seconds,
+            has_recovery_record: false,
             fetch_time: Duration::from_secs(FETCH_SECONDS),
             render_cache,
             blame_permits: Arc::new(tokio::sync::Semaphore::new(BLAMES_MAX)),
@@ -98,6 +101,12 @@ impl SourceSync {
             writes,
             stats,
         }
+    }
+
+    /// Sets whether the recovery record is pushed and restored.
+    #[must_use]
+    pub fn with_recovery_record(self, has_recovery_record: bool) -> Self {
+        Self { has_recovery_record, ..self }
     }
 
     /// The sync handle of a unit of this source, with the same mirror and keys.

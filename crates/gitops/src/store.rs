@@ -25,6 +25,9 @@ pub trait ClusterStore: Send + Sync {
     /// Proposes commands, and returns their outcomes once they are applied. Fails on a follower.
     fn propose(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>>;
 
+    /// The newest Raft log version that all servers read.
+    fn log_version(&self) -> u16;
+
     /// How large State may become.
     fn quota(&self) -> Quota;
 

@@ -6,6 +6,7 @@
 //! controllers. It uses no clocks and issues no commands.
 
 mod cause;
+mod custom;
 mod gateway;
 mod ingress_access;
 mod job;
@@ -30,6 +31,7 @@ use model::Object;
 use state::View;
 
 pub use cause::{Cause, NODE_NOT_READY, cause};
+pub use custom::{NOT_REPORTED, is_custom, owned_workloads};
 pub use ingress_access::{ACCESS_DENIED, access_fault};
 pub use job::failed_runs;
 pub use network::{backends, ready_addresses, ready_endpoints};
@@ -52,6 +54,8 @@ pub fn of(view: &View, object: &Object) -> Health {
         fault
     } else if !own.settled {
         own
+    } else if is_custom(&key.kind) {
+        custom::health(view, object)
     } else if key.is::<Service>() {
         network::missing_endpoints(view, object).unwrap_or(own)
     } else if key.is::<Ingress>() {

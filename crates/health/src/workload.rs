@@ -6,17 +6,20 @@ use state::View;
 
 use crate::{
     cause::{self, cause},
-    job, pod, record, release,
+    custom, job, pod, record, release,
     replicas::Replicas,
     value::{Health, Shortfall},
 };
 
-/// How a workload falls short of its desired state; `None` when it does not, and for an object that
-/// is not a workload.
+/// How a workload or a custom resource falls short of its desired state; `None` when it does not,
+/// and for other objects.
 pub fn shortfall(view: &View, object: &Object) -> Option<Shortfall> {
     if object.is_terminating() {
         let unavailable_since = deletion_requested_at(object);
         return Some(Shortfall { unavailable_since, ..Shortfall::in_progress("is being deleted") });
+    }
+    if custom::is_custom(&object.key().kind) {
+        return custom::shortfall(view, object);
     }
     let cause = || {
         let (pod, cause) = cause::of_workload(view, object)?;

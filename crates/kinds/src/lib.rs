@@ -22,6 +22,7 @@ mod mainstay_io;
 mod meta;
 pub mod networking;
 pub mod node_lease;
+pub mod ownership;
 mod policy;
 mod rbac;
 mod registry;
@@ -100,6 +101,7 @@ pub use mainstay_io::{
     NoticeKind, OnFailure, PathDeadline, PruneSpec, RestoredVolume, RevertState, RolloutState,
     UnpushedCommit, UnpushedCommits, VerifyMode, VerifySpec, canary,
     commit_counts::{COMMIT_SECONDS, CommitTally},
+    health_check::{HealthCheckExpr, HealthVerdict},
     helm,
     order::{
         Apply, FORCE, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault, is_forced,

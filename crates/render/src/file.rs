@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use kinds::{FieldError, KindInfo, Kinds, Reason, Strictness};
+use kinds::{FieldError, KindInfo, Kinds, Reason, Strictness, ownership::WrittenFields};
 use model::{GroupKind, Object, Problem, Seal};
 use serde_json::Value;
 use smol_str::SmolStr;
@@ -51,6 +51,8 @@ pub struct FileObject {
     pub manifest_hash: SmolStr,
     /// See [`super::RenderedObject::open`].
     pub open: bool,
+    /// See [`super::RenderedObject::written_fields`].
+    pub written_fields: WrittenFields,
 }
 
 /// The objects and problems of one file. They depend only on its path and bytes, or on the files
@@ -565,6 +567,7 @@ fn admit(
     // The defaults of a custom kind are in its definition: they are written by an author, too.
     let is_built_in = info.is_some() && !is_custom;
     let written = is_built_in.then(|| manifest_hash(&value));
+    let written_fields = WrittenFields::of(&value);
     match kinds.admit(value, Strictness::Strict) {
         Ok(admitted) => {
             for warning in &admitted.warnings {
@@ -582,7 +585,15 @@ fn admit(
             let manifest_hash = written.unwrap_or_else(|| manifest_hash(&admitted.object.value()));
             let line = object_position.line;
             let (object, file) = (admitted.object.lean(), other_file(object_position, result));
-            result.objects.push(FileObject { object, file, line, digest, manifest_hash, open });
+            result.objects.push(FileObject {
+                object,
+                file,
+                line,
+                digest,
+                manifest_hash,
+                open,
+                written_fields,
+            });
         }
         Err(errors) => {
             for error in &errors {

@@ -69,6 +69,8 @@ pub struct RenderedObject {
     /// Whether the file leaves out `spec.replicas`, in a kind with this field: then an autoscaler
     /// or a user sets the number.
     pub open: bool,
+    /// The fields that the manifest has, as opposed to the defaults in `object`.
+    pub written_fields: kinds::ownership::WrittenFields,
 }
 
 /// The objects of a commit. The commit may be accepted when `problems` is empty.

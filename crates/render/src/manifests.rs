@@ -207,6 +207,7 @@ impl Manifests {
             made_by: file.built.then(|| file.path.clone()),
             digest: found.digest,
             manifest_hash: found.manifest_hash.clone(),
+            written_fields: found.written_fields.clone(),
             open: found.open,
         }
     }

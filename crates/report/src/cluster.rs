@@ -16,6 +16,7 @@ use state::{MAIN_SOURCE, View};
 
 use super::{
     canaries::{self, CanaryReport},
+    controllers::{CommittingAccount, committing_accounts},
     deletions::{self, PendingDeletion},
     runs::{is_of_job, staying_pods_of},
     unhealthy::{HealthLine, faults_at, unhealthy},
@@ -135,6 +136,10 @@ pub struct ClusterStatus {
     /// The objects that have waited for their finalizers for more than 30 seconds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deletions: Vec<PendingDeletion>,
+    /// The ServiceAccounts that committed before the upgrade, and have no annotation that says
+    /// whether they should.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub committing_accounts: Vec<CommittingAccount>,
     /// The number of objects of each kind: objects managed by Git, pods and nodes.
     pub counts: BTreeMap<String, KindCount>,
     /// The nodes, by name.
@@ -345,6 +350,7 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
         .concat(),
         running: running(view).map(summary),
         unhealthy: unhealthy(view, |_| true),
+        committing_accounts: committing_accounts(view, |_| true),
         deletions: deletions::pending(view, |_| true),
         counts: counts(view, |_| true),
         own_source: None,

@@ -18,6 +18,7 @@ mod cluster;
 mod commit_message;
 pub mod compat_metrics;
 mod connection;
+mod controllers;
 pub mod deletions;
 mod deployments;
 mod diff;

@@ -90,7 +90,10 @@ impl HealthLine {
         let end = since.map(|since| Timestamp(since.as_millisecond()).plus_seconds(GRACE_SECONDS));
         if !self.faulty && self.state != health::WAITING && end.is_some_and(|end| end <= now) {
             self.faulty = true;
-            health::UNAVAILABLE.clone_into(&mut self.state);
+            // The reason of a custom resource is its operator's.
+            if kinds::workloads().iter().any(|workload| workload.kind == self.kind) {
+                health::UNAVAILABLE.clone_into(&mut self.state);
+            }
         }
         self
     }

@@ -1,9 +1,9 @@
 //! Whether a commit, or a later commit, is healthy: the condition of `mainstay wait`.
 
-use health::{of_status as health, pod_state, pods_of};
+use health::{Health, pod_state, pods_of};
 use k8s_openapi::api::core::v1::Pod;
 use kinds::{Commit, CommitState, RolloutState};
-use model::{CommitId, CommitName, Object, Problem};
+use model::{CommitId, CommitName, Key, Object, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::View;
@@ -96,6 +96,11 @@ pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -
         // The commit is degraded only after a while, unless the workload recovers.
         (report.outcome, report.message) = (WaitOutcome::Pending, down.sentence());
     }
+    if report.outcome == WaitOutcome::Healthy
+        && let Some(found) = unfinished(view, carrier.unwrap_or(commit), !is_by_head())
+    {
+        (report.outcome, report.message) = found;
+    }
     if report.outcome != WaitOutcome::Healthy && head.is_some() {
         report.waiting = unsettled(view, &commit.source);
     }
@@ -172,7 +177,11 @@ pub fn wait_on_rollout(
         return reverted;
     }
     let (outcome, text) = match rollout.state {
-        RolloutState::Complete => (WaitOutcome::Healthy, "is complete".to_owned()),
+        RolloutState::Complete => match unfinished(view, carrier.unwrap_or(commit), true) {
+            Some((WaitOutcome::Failed, why)) => (WaitOutcome::Failed, format!("failed: {why}")),
+            Some((outcome, why)) => (outcome, format!("is waiting for {why}")),
+            None => (WaitOutcome::Healthy, "is complete".to_owned()),
+        },
         RolloutState::Progressing if rollout.message.is_empty() => {
             (WaitOutcome::Pending, "has started".to_owned())
         }
@@ -236,10 +245,36 @@ fn report_of(commit: &Commit, outcome: WaitOutcome) -> WaitReport {
     }
 }
 
+fn health(view: &View, object: &Object) -> Health {
+    if health::is_custom(&object.key().kind) {
+        health::of(view, object)
+    } else {
+        health::of_status(object)
+    }
+}
+
+/// What a commit that is or was healthy still waits for: a custom resource, or a workload that
+/// restarts with its configuration. With `only_own`, other commits' custom resources do not count.
+fn unfinished(view: &View, name: &CommitName, only_own: bool) -> Option<(WaitOutcome, String)> {
+    let status = &view.commit(name)?.status;
+    let restarting = status.rollout.iter().flat_map(|rollout| &rollout.not_restarted);
+    let custom = view.origins_in(&name.source).filter(|(key, origin)| {
+        health::is_custom(&key.kind) && (!only_own || origin.commit == name.id)
+    });
+    let mut keys = restarting
+        .filter_map(|path| Key::parse(path).ok())
+        .chain(custom.map(|(key, _)| key.clone()));
+    keys.find_map(|key| {
+        let shortfall = health::shortfall(view, view.object(&key)?)?;
+        let outcome = if shortfall.failed { WaitOutcome::Failed } else { WaitOutcome::Pending };
+        Some((outcome, format!("{key}: {}", shortfall.text)))
+    })
+}
+
 /// The objects of a source that are not healthy, each with the state of one failing pod.
 fn unsettled(view: &View, source: &str) -> Vec<String> {
     let owned = view.origins_in(source).filter_map(|(key, _)| view.object(key));
-    let unsettled = owned.filter(|o| !health(o).settled).take(LINES_MAX);
+    let unsettled = owned.filter(|o| !health(view, o).settled).take(LINES_MAX);
     unsettled.map(|object| unsettled_line(view, object)).collect()
 }
 
@@ -247,7 +282,7 @@ pub(super) fn unsettled_line(view: &View, object: &Object) -> String {
     if let Some(deletion) = PendingDeletion::of(object) {
         return deletion.sentence();
     }
-    let health = health(object);
+    let health = health(view, object);
     let mut line = format!("{} {} {}", object.key(), health.ratio(), health.reason);
     if !health.message.is_empty() {
         line += &format!(": {}", health.message);

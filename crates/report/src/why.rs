@@ -32,7 +32,7 @@ const WARNINGS_MAX: usize = 5;
 #[serde(rename_all = "camelCase")]
 pub struct WhyStep {
     /// The subject of the step (`container`, `Pod`, `ReplicaSet`, `Deployment`, `file`, `commit`,
-    /// `node`, `warning`, `finalizer`).
+    /// `node`, `warning`, `finalizer`, `field`, `controller`).
     pub what: String,
     /// The name of the subject.
     pub name: String,
@@ -81,6 +81,7 @@ pub fn why(
         warnings(view, set, &mut steps);
     }
     finalizers(view, object, &mut steps);
+    steps.extend(crate::controllers::why(object));
     let is_concerned = |claim: &Key| {
         let pods =
             pods_of(view, object).into_iter().filter_map(|pod| pod.view::<Pod>()?.spec.as_ref());

@@ -10,6 +10,10 @@ use model::{
 };
 use state::View;
 
+/// The annotation with which a person gives a PVC the data of an earlier one with its name (`use`),
+/// or an empty volume (`ignore`).
+const EXISTING_DATA: &str = "mainstay.io/existing-data";
+
 /// The id of a volume's directory; `None` for a volume that is not a directory on a node.
 pub fn directory_id(volume: &PersistentVolume) -> Option<&str> {
     let csi = volume.spec.as_ref()?.csi.as_ref().filter(|csi| csi.driver == LOCAL_DRIVER)?;
@@ -38,7 +42,8 @@ pub fn folders<'a>(
     view: &'a View,
     claim: &'a Key,
 ) -> impl Iterator<Item = (NodeName, VolumeDir)> + 'a {
-    view.list::<Node>(None).flat_map(move |(object, node)| {
+    let is_wanted = choice(view, claim) != Some("ignore");
+    view.list::<Node>(None).filter(move |_| is_wanted).flat_map(move |(object, node)| {
         let held = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
         let folders = held.filter_map(|name| name.parse::<VolumeDir>().ok());
         let left = folders.filter(move |folder| {
@@ -137,7 +142,10 @@ pub fn deleted(view: &View) -> impl Iterator<Item = DeletedData> {
 /// deletion. Data of the PVC that is on a node and not in the trash takes precedence.
 pub fn restored(view: &View, claim: &Key) -> Option<String> {
     let candidates: Vec<DeletedData> = deleted(view).filter(|data| data.claim == *claim).collect();
-    if candidates.is_empty() || folders(view, claim).next().is_some() {
+    if candidates.is_empty()
+        || choice(view, claim) == Some("ignore")
+        || folders(view, claim).next().is_some()
+    {
         return None;
     }
     let commits = view.heads().flat_map(|(source, _)| view.commits_of(source));
@@ -151,4 +159,34 @@ pub fn restored(view: &View, claim: &Key) -> Option<String> {
         Some((admitted_at, &volume.name))
     });
     reverts.max().map(|(_, volume)| volume.clone())
+}
+
+/// Whether a volume exists, or its directory is on a node or in the trash.
+pub fn exists(view: &View, volume: &str) -> bool {
+    view.object(&Key::of::<PersistentVolume>("", volume)).is_some()
+        || view
+            .list::<Node>(None)
+            .flat_map(|(_, node)| held(node))
+            .any(|id| volume_of(id).name == volume)
+        || trash(view).any(|(_, trashed)| volume_of(&trashed.folder.id).name == volume)
+}
+
+fn choice<'a>(view: &'a View, claim: &Key) -> Option<&'a str> {
+    view.object(claim)?.annotation(EXISTING_DATA)
+}
+
+/// The question for a person, if an operator's new PVC has the name of existing data. The operator
+/// takes the volume for empty, and would initialize it.
+pub fn undecided(view: &View, claim: &Key) -> Option<String> {
+    if !view.is_generated(claim) || choice(view, claim) == Some("use") {
+        return None;
+    }
+    let on_node =
+        folders(view, claim).next().map(|(_, folder)| volume_of(&folder.id).name.to_string());
+    let volume = on_node.or_else(|| restored(view, claim))?;
+    let (namespace, name) = (&claim.namespace, &claim.name);
+    Some(format!(
+        "volume {volume} has the data of an earlier PVC {name}, which the operator may overwrite; run `kubectl \
+         annotate pvc {name} -n {namespace} {EXISTING_DATA}=use`, or `=ignore` for an empty volume"
+    ))
 }

@@ -341,6 +341,9 @@ impl ClaimUse {
         users: &[NodeName],
     ) -> Result<Vec<VolumeNeed>, String> {
         const UNBOUND: &str = "pod has unbound immediate PersistentVolumeClaims";
+        if let Some(question) = claim_data::undecided(&self.view, key) {
+            return Err(question);
+        }
         if let Some(volume) = claim_data::restored(&self.view, key) {
             return Err(format!(
                 "persistentvolumeclaim {:?} is waiting for volume {volume}",

@@ -66,6 +66,9 @@ impl Components {
             SourceSync::new(store.shared(), mirror.clone(), MAIN_SOURCE, spec, signers)
                 .with_keyring(opener.keyring())
                 .with_helm(helm.clone())
+                .with_recovery_record(
+                    config.source.recovery_record.or(config.source.status_branch).unwrap_or(true),
+                )
                 .with_node_return_seconds(timing.node_return_seconds)
                 .with_fetch_seconds(config.source.fetch_seconds);
         let agents = Dispatch::new(

@@ -41,6 +41,10 @@ impl ClusterStore for GitOpsStore {
         self.0.propose(commands).boxed()
     }
 
+    fn log_version(&self) -> u16 {
+        self.0.node().format()
+    }
+
     fn quota(&self) -> Quota {
         self.0.quota()
     }

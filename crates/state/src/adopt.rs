@@ -8,8 +8,8 @@ use smol_str::SmolStr;
 
 use super::{
     apply::{Context, State},
-    command::{Adopt, Base, DesiredObject, Expect, Refusal},
-    merge::{Writer, is_built_in, is_recreated, wanted},
+    command::{Adopt, Base, DesiredObject, Expect, RUNTIME_FIELDS_SINCE, Refusal},
+    merge::{Writer, is_built_in, is_recreated, wanted, wanted_with_runtime_fields},
     view::{Head, is_hook},
 };
 use crate::MAIN_SOURCE;
@@ -150,7 +150,8 @@ impl State {
         let base = desired.base.filter(|base| base.fits(live.as_ref()));
         let value = match base {
             Some(_) => desired.object.value(),
-            None => wanted(&desired, live.as_ref()),
+            None if context.version < RUNTIME_FIELDS_SINCE => wanted(&desired, live.as_ref()),
+            None => wanted_with_runtime_fields(&desired, live.as_ref()),
         };
         let DesiredObject { object, origin, .. } = desired;
         let key = object.key().clone();

@@ -72,7 +72,7 @@ pub(super) struct Context {
     /// Whether the objects of built-in kinds are stored as the proposer merged them, or not at all.
     pub(super) is_final: bool,
     /// The newest version among this entry and all earlier ones.
-    version: u16,
+    pub(super) version: u16,
 }
 
 impl Context {

@@ -15,8 +15,11 @@ use super::view::{ClusterConfig, Origin, main_source};
 /// replica must not guess their meaning.
 ///
 /// Version 3 has no new entries: its servers can also read a Raft log that is encrypted on disk.
-/// Nor do version 5 ([`ROSTERS_SINCE`]) and version 6.
-pub const LOG_VERSION: u16 = 6;
+/// Nor do version 5 ([`ROSTERS_SINCE`]) and versions 6 and 7.
+pub const LOG_VERSION: u16 = 7;
+
+/// From the first entry of this version on, a commit keeps the runtime fields of its objects.
+pub const RUNTIME_FIELDS_SINCE: u16 = 7;
 
 /// From the first entry of this version on, Services get addresses from all ServiceCIDRs, and
 /// their health check port together with their node ports.

@@ -14,7 +14,8 @@ use super::{
         MergeResult, Op, Outcome, Part, Refusal,
     },
     merge::{
-        Writer, is_built_in, is_recreated, merge_for_entry, new_node, parsed, revision_of, wanted,
+        Writer, is_built_in, is_recreated, merge_for_entry, new_node, parsed, revision_of,
+        wanted_with_runtime_fields,
     },
     view::{View, is_hook},
 };
@@ -145,7 +146,13 @@ impl Merger<'_> {
         let onto = live.filter(|_| !is_anew);
         let merged = match onto.and_then(|live| immutable::lost_removal(live, &desired.object)) {
             Some(problem) => Err(Refusal::Invalid { problems: vec![problem] }),
-            None => merge_for_entry(self.view, key, wanted(desired, live), onto, Writer::Git),
+            None => merge_for_entry(
+                self.view,
+                key,
+                wanted_with_runtime_fields(desired, live),
+                onto,
+                Writer::Git,
+            ),
         };
         let mut value = merged.map_err(|refusal| immutable::with_way_out(refusal, onto))?;
         if onto.is_some_and(|live| changes_schedule(live, &desired.object)) {

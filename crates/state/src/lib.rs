@@ -34,7 +34,7 @@ pub use check::{Severity, Violation, check, check_step};
 pub use command::{
     Adopt, Base, Command, DesiredObject, ENTRY_BYTES_MAX, Entry, Expect, Keep, LOG_VERSION,
     MergeResult, NewEvent, Notice, Op, OutboxItem, Outcome, Part, PodReport, ROSTERS_SINCE,
-    Refusal,
+    RUNTIME_FIELDS_SINCE, Refusal,
 };
 pub use draft::{Draft, SCHEDULE_CHANGED_AT};
 pub use event::DELETED;

@@ -6,7 +6,10 @@
 //! only custom resources, which have neither, and the objects of entries before version 4.
 
 use k8s_openapi::api::{batch::v1::Job, core::v1::Namespace};
-use kinds::Reason;
+use kinds::{
+    Reason,
+    ownership::{WrittenFields, carry_over},
+};
 use model::{Key, Labels, NodeName, Object, Problem, ProblemReason, Revision, fnv1a};
 use serde_json::{Value, json};
 
@@ -64,6 +67,16 @@ pub(super) fn wanted(desired: &DesiredObject, live: Option<&Object>) -> Value {
     let mut value = desired.stored();
     if let Some(live) = live.filter(|_| desired.origin.open) {
         value["spec"]["replicas"] = live.value()["spec"]["replicas"].clone();
+    }
+    value
+}
+
+/// As [`wanted`], with the runtime fields as they are now: a controller may have written since the
+/// commit was validated.
+pub(super) fn wanted_with_runtime_fields(desired: &DesiredObject, live: Option<&Object>) -> Value {
+    let mut value = wanted(desired, live);
+    if let Some(live) = live.filter(|live| !is_hook(live)) {
+        carry_over(live, &mut value, &WrittenFields::ALL);
     }
     value
 }

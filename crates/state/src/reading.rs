@@ -122,7 +122,7 @@ mod tests {
         ];
         let all = format!("version {LOG_VERSION}\n{}\n", all.join("\n"));
         expect![[r#"
-            version 6
+            version 7
             `configure`, `adopt`, `write`, `bind`, `keep`, `observe`, `observeNode`, `enqueue`, `done`, `exported`
             `put`, `delete`, `event`, `refuse`
             `main`, `status`, `whole`, `merged`

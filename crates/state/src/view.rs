@@ -362,6 +362,11 @@ impl View {
         self.origins.get(key).map(|origin| &**origin)
     }
 
+    /// Whether an object is a controller's, and not Git's.
+    pub fn is_generated(&self, key: &Key) -> bool {
+        self.origin(key).is_none() && self.object(key).is_some_and(kinds::ownership::is_generated)
+    }
+
     /// Every object that Git owns, with its origin.
     pub fn origins(&self) -> impl Iterator<Item = (&Key, &Origin)> {
         self.origins.iter().map(|(key, origin)| (key, &**origin))

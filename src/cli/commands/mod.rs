@@ -10,6 +10,7 @@ pub(crate) mod check;
 pub(crate) mod completion;
 pub(crate) mod dev;
 pub(crate) mod diff;
+pub(crate) mod disown;
 pub(crate) mod events;
 pub(crate) mod freeze;
 pub(crate) mod generate;

@@ -82,6 +82,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
     }
     text += &faults(&others);
     text += &first_lines(status.deletions.iter().map(|deletion| deletion.sentence()));
+    text += &first_lines(status.committing_accounts.iter().map(|account| account.sentence()));
     for freeze in &status.freezes {
         let only = match freeze.only.as_slice() {
             [] => String::new(),

@@ -96,6 +96,20 @@ pub trait GitOpsBackend: Send + Sync {
         std::future::ready(Ok(None)).boxed()
     }
 
+    /// The fields of an object's manifest in the applied commit, if this server has that commit.
+    fn written_fields(&self, _key: Key) -> BoxFuture<'_, Option<kinds::ownership::WrittenFields>> {
+        std::future::ready(None).boxed()
+    }
+
+    /// Takes what a ServiceAccount has committed out of Git, and keeps it in the cluster.
+    fn disown(
+        &self,
+        _request: crate::DisownRequest,
+        _who: Peer,
+    ) -> BoxFuture<'_, Result<crate::DisownReport, Failure>> {
+        std::future::ready(Err(Failure::unavailable("this server has no repository"))).boxed()
+    }
+
     /// The manifest of an object in the applied commit, with the origins of its fields.
     fn manifest(&self, _key: Key) -> BoxFuture<'_, Result<Option<ManifestReport>, Failure>> {
         std::future::ready(Ok(None)).boxed()

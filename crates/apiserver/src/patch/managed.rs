@@ -18,7 +18,7 @@ const ENTRIES_MAX: usize = 200;
 const ANCIENT: &str = "ancient-changes";
 
 /// Fields without an owner: the identity of the object, and fields that the cluster writes.
-const NEVER_OWNED: [&[&str]; 12] = [
+const NEVER_OWNED: [&[&str]; 14] = [
     &["f:apiVersion"],
     &["f:kind"],
     &["f:metadata", "f:name"],
@@ -31,6 +31,8 @@ const NEVER_OWNED: [&[&str]; 12] = [
     &["f:metadata", "f:resourceVersion"],
     &["f:metadata", "f:annotations", "f:mainstay.io/commit"],
     &["f:metadata", "f:annotations", "f:mainstay.io/source"],
+    &["f:metadata", "f:annotations", "f:local.mainstay.io/created-by"],
+    &["f:metadata", "f:annotations", "f:local.mainstay.io/runtime-fields"],
 ];
 
 /// The writer: manager, operation, subresource and time.

@@ -7,18 +7,19 @@
 //! of fields for every other write. Called by [`resources`](super::resources). Not here:
 //! defaults, validation, versions, clocks.
 
-mod fields;
 mod json;
 pub(super) mod managed;
 mod merge;
-mod schema;
 pub(super) mod serverside;
 mod strategic;
 mod walk;
 
 use std::fmt;
 
-use kinds::PatchForm;
+use kinds::{
+    PatchForm,
+    ownership::{field_set as fields, schema},
+};
 use serde_json::Value;
 
 use super::codec;

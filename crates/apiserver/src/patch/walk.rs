@@ -6,29 +6,12 @@ use serde_json::{Map, Value};
 
 use super::{
     fields::{self, FieldSet},
-    schema::{Schema, Shape},
+    schema::{Schema, Shape, steps},
 };
 
 /// Maximum depth that is compared; anything deeper is treated as a single value. Bodies are never
 /// nested deeper.
 const DEPTH_MAX: usize = 128;
-
-/// The step to an item of a list that is owned item by item.
-fn step(shape: &Shape<'_>, item: &Value, schema: Schema<'_>) -> String {
-    let Shape::Keyed(keys) = shape else { return fields::to_value(item) };
-    let mut found = BTreeMap::new();
-    for key in keys {
-        if let Some(value) = item.get(*key).cloned().or_else(|| schema.key_default(key)) {
-            found.insert(*key, value);
-        }
-    }
-    fields::to_item(&found)
-}
-
-/// The items of a list with their steps.
-fn steps(shape: &Shape<'_>, items: &[Value], schema: Schema<'_>) -> Vec<String> {
-    items.iter().map(|item| step(shape, item, schema)).collect()
-}
 
 /// The fields that a manager sends; an error names the part that does not fit the schema.
 pub(super) fn field_set(value: &Value, schema: Schema<'_>) -> Result<FieldSet, String> {

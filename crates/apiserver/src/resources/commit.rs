@@ -60,15 +60,16 @@ pub(super) async fn create(
     with_notes(api, ask, key, None, made).await
 }
 
-/// Changes an object by a commit; `before` is the object that the writer saw.
+/// Changes an object by a commit from one manifest to the other; `before` is the object that the
+/// writer saw.
 pub(super) async fn change(
     api: &Api,
     ask: &ParsedRequest,
+    [old, new]: [Value; 2],
     before: &Object,
     after: &Object,
 ) -> Result<Object, Failure> {
-    let manifest_of = |object: &Object| Some(kinds::as_manifest(object.value()));
-    let commit = push(api, ask, before.key(), manifest_of(before), manifest_of(after)).await?;
+    let commit = push(api, ask, before.key(), Some(old), Some(new)).await?;
     let key = called(&api.view(), before.key(), &commit);
     with_notes(api, ask, &key, Some(before), after).await
 }

@@ -302,8 +302,15 @@ async fn delete_once(
     let (info, key) = (&*ask.info, live.key());
     kept(info, &key.name)?;
     let user = &ask.user.name;
-    let change =
-        write_path::Change { info, key, subresource: "", live: Some(live), wanted: None, user };
+    let change = write_path::Change {
+        info,
+        key,
+        subresource: "",
+        live: Some(live),
+        wanted: None,
+        user,
+        is_controller: false,
+    };
     let path = write_path::judge(view, api.backend.writes(), &change)?;
     let mut ops = options.ops(info, live)?;
     // The deletion comes last, because the response shows the last change.

@@ -355,6 +355,7 @@ async fn evict_once(
         live: Some(pod),
         wanted: None,
         user: &ask.user.name,
+        is_controller: false,
     };
     write_path::judge(&view, api.backend.writes(), &change)?;
     let mut ops = Vec::new();

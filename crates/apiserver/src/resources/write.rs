@@ -2,15 +2,15 @@
 
 use axum::{http::StatusCode, response::Response};
 use k8s_openapi::api::core::v1::Namespace;
-use kinds::{Admitted, FieldError, KindInfo, Reason, Strictness};
+use kinds::{Admitted, FieldError, KindInfo, Reason, Strictness, ownership, ownership::Author};
 use model::{Key, Object, Revision, Seal};
 use serde_json::Value;
 use state::{Expect, Op, Part, View};
 
 use super::{
-    ParsedRequest, answer::Shape, body, commit, conversion, error_paths::ErrorPaths,
+    ParsedRequest, answer::Shape, body, caller, commit, conversion, error_paths::ErrorPaths,
     managed_fields, options, options::WriteOptions, patching, propose, propose::WriteResult,
-    warning, write_path,
+    runtime_write, warning, write_path,
 };
 use crate::{
     Api, Failure,
@@ -84,6 +84,7 @@ async fn created(
         live: None,
         wanted: Some(&admitted.object),
         user: &ask.user.name,
+        is_controller: caller::is_controller(&view, ask, &key),
     };
     let path = write_path::judge(&view, api.backend.writes(), &change)?;
     if path == write_path::WritePath::Git {
@@ -98,6 +99,9 @@ async fn created(
             commit::create(api, ask, sent, &object).await?
         }
         _ => {
+            let is_generated = change.is_controller && view.origin(&key).is_none();
+            let object =
+                if is_generated { runtime_write::with_creator(ask, object)? } else { object };
             let mut ops = admission.charges;
             ops.push(Op::Put { object, expect: Expect::Absent, part: Part::Main });
             propose::write(api, &ask.info, &key, ops, options.dry_run).await?.object
@@ -214,10 +218,13 @@ async fn prepare(
     let (user, info, api_version) = (&ask.user, &*ask.info, api_version.as_str());
     let attempt = Attempt { user, view, info, api_version, subresource, live };
     admission::mutate(&attempt, &mut value)?;
-    let admit = |value: Value, strictness: Strictness| match onto {
-        Onto::Nothing => view.kinds().admit(value, strictness),
-        Onto::All(live) => view.kinds().replace(live, value, strictness),
-        Onto::Status(live) => view.kinds().admit_status(live, value, strictness),
+    let admit = |mut value: Value, strictness: Strictness| {
+        ownership::reset_annotations(&mut value, live);
+        match onto {
+            Onto::Nothing => view.kinds().admit(value, strictness),
+            Onto::All(live) => view.kinds().replace(live, value, strictness),
+            Onto::Status(live) => view.kinds().admit_status(live, value, strictness),
+        }
     };
     let unknown = kinds::prune_embedded_metadata(info, live, &mut value, strictness, &mut warnings);
     if !unknown.is_empty() {
@@ -541,6 +548,7 @@ async fn replace_once(
     value: Value,
 ) -> Result<(WriteResult, Vec<FieldError>), Failure> {
     let onto = if part == Part::Main { Onto::All(live) } else { Onto::Status(live) };
+    let sent = runtime_write::sent_fields(live, &value);
     let (mut admitted, admission) = prepare(api, ask, view, options, value, onto).await?;
     admitted.warnings.extend(admission.warnings.into_iter().map(warned));
     let key = live.key();
@@ -551,7 +559,9 @@ async fn replace_once(
         live: Some(live),
         wanted: Some(&admitted.object),
         user: &ask.user.name,
+        is_controller: caller::is_controller(view, ask, key),
     };
+    let is_controller = change.is_controller;
     let path = write_path::judge(view, api.backend.writes(), &change)?;
     let next = match part {
         Part::Main => whole(api, ask, live, &admitted.object)?,
@@ -566,10 +576,26 @@ async fn replace_once(
     if ops.is_empty() {
         return Ok((WriteResult { object: live.clone(), gone: false }, warnings));
     }
+    if path == write_path::WritePath::Git
+        && view.origin(key).is_some()
+        && (is_controller || sent.is_some())
+    {
+        let update = runtime_write::Update { api, ask, view, live, next: &next };
+        let write = match &sent {
+            Some(sent) if !is_controller => update.split(Author::Person { sent }),
+            _ => update.split_for_controller().await,
+        };
+        let mut written = update.perform(write, admission.charges, options.dry_run).await?;
+        if options.dry_run {
+            written.object = as_before(&written.object, Some(live));
+        }
+        return Ok((written, warnings));
+    }
     if path == write_path::WritePath::Git && !options.dry_run {
         // The commit is checked against the version that was read; unchanged fields stay as they
         // are.
-        let object = commit::change(api, ask, live, &next).await?;
+        let manifests = [live, &next].map(|one| kinds::as_manifest(one.value()));
+        let object = commit::change(api, ask, manifests, live, &next).await?;
         return Ok((WriteResult { object, gone: false }, warnings));
     }
     if path == write_path::WritePath::Git {

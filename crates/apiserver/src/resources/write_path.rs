@@ -9,7 +9,8 @@
 //! owner, and objects that a client uses internally. Autoscalers can only change replica counts
 //! that Git leaves unset (docs/adr/0034-autoscalers.md). An object that Git only creates can be
 //! written by any user afterward. PVCs and volumes that are not in Git stay in the cluster, as does
-//! the binding of those that are.
+//! the binding of those that are. What a controller creates stays in the cluster too, and
+//! [`super::runtime_write`] divides its writes to objects from Git.
 
 use k8s_openapi::{
     Resource as _,
@@ -19,14 +20,14 @@ use k8s_openapi::{
     },
     kube_aggregator::pkg::apis::apiregistration::v1::APIService,
 };
-use kinds::{Apply, ExtensionServer, GitSource, KindInfo};
+use kinds::{Apply, ExtensionServer, GitSource, KindInfo, ownership};
 use model::{Key, Object, Seal};
 use state::{MAIN_SOURCE, View};
 
 use crate::Failure;
 
 /// The namespace annotation or label that sets its write mode.
-const MARK: &str = "mainstay.io/writes";
+const MARK: &str = ownership::WRITES;
 
 /// The default path of writes, for namespaces without [`MARK`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,6 +63,8 @@ pub(super) struct Change<'a> {
     pub(super) wanted: Option<&'a Object>,
     /// The writer.
     pub(super) user: &'a str,
+    /// Whether the writer is a [controller](super::caller).
+    pub(super) is_controller: bool,
 }
 
 /// Decides the path of a write; an error tells the client what to do instead.
@@ -126,7 +129,7 @@ pub(super) fn judge(
              {MARK}: direct"
         )),
         (Writes::Direct, None) => Ok(WritePath::Log),
-        (Writes::Commit, None) if is_beside(change) => Ok(WritePath::Log),
+        (Writes::Commit, None) if stays_out_of_git(change) => Ok(WritePath::Log),
         (Writes::Commit | Writes::Direct, _) => Ok(WritePath::Git),
     }
 }
@@ -166,17 +169,23 @@ fn is_cluster_storage(view: &View, change: &Change<'_>) -> bool {
         || change.wanted.is_some_and(|wanted| kinds::changes_only_binding(live, wanted))
 }
 
-/// Whether an object that is not in Git belongs only in the cluster: it is a pod, has an owner, is
-/// used internally by a client or the cluster, or would be left out of a commit. Deleting such an
-/// object needs no commit either.
-fn is_beside(change: &Change<'_>) -> bool {
-    let Some(object) = change.live.or(change.wanted) else { return false };
-    change.wanted.is_none()
-        || change.key.is::<Pod>()
-        || is_owned(change)
+/// Whether a write to an object that is not in Git leaves it out of Git. A deletion always does.
+fn stays_out_of_git(change: &Change<'_>) -> bool {
+    change.is_controller
+        || change.wanted.is_none()
+        || change.live.or(change.wanted).is_some_and(is_cluster_only)
+}
+
+/// Whether an object belongs only in the cluster: it is a pod, has an owner, was created by a
+/// controller, is used internally by a client or the cluster, or would be left out of a commit.
+pub(super) fn is_cluster_only(object: &Object) -> bool {
+    object.key().is::<Pod>()
+        || !object.owners().is_empty()
+        || ownership::creator(object).is_some()
         || kinds::serves_program(object)
         || kinds::helm::is_record(object)
-        || canary::is_record(change.key)
+        || canary::is_record(object.key())
+        || *object.key() == ownership::committing_accounts::key()
         || kinds::order(object).apply == Apply::Never
 }
 

@@ -264,6 +264,11 @@ pub fn fault(view: &View, object: &Object) -> Option<String> {
 fn binding<'a>(view: &'a View, object: &'a Object, claim: &PersistentVolumeClaim) -> Binding<'a> {
     let named = claim.spec.as_ref().and_then(|spec| spec.volume_name.clone());
     let named = named.filter(|name| !name.is_empty());
+    if named.is_none()
+        && let Some(question) = claim_data::undecided(view, object.key())
+    {
+        return Binding::Wait(Wait::fault("ExistingData", question));
+    }
     let Some(name) = named.or_else(|| claim_data::restored(view, object.key())) else {
         return unbound(view, object, claim);
     };

@@ -153,8 +153,13 @@ impl<'a> Planner<'a> {
     }
 
     fn has_stable_template(&self, member: &Member) -> bool {
-        let stable = self.view.object(&member.stable_key()).and_then(Object::view);
-        let both = stable.zip(self.next(&member.deployment).and_then(template_of));
+        let both = self.view.object(&member.stable_key()).zip(self.next(&member.deployment));
+        let Some((stable, next)) = both else { return false };
+        // Restart markers are not a part of a version.
+        let markers = kinds::ownership::RuntimeFields::of(next);
+        let [stable, next] =
+            [stable, next].map(|one| Object::from_value(&markers.removed_from(one.value())).ok());
+        let both = stable.as_ref().and_then(Object::view).zip(next.as_ref().and_then(template_of));
         both.is_some_and(|(set, next)| has_template(set, next, &[CONFIG_REVISION, RESTARTED_AT]))
     }
 

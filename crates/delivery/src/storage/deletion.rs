@@ -18,7 +18,7 @@ use model::{CommitId, CommitRange, GroupKind, Key, Object, VOLUME_DELETED_BY};
 use scheduler::claim_data::claim_of;
 use state::{Command, View};
 
-use crate::candidate::Candidate;
+use crate::{candidate::Candidate, recovery};
 
 /// Maximum number of volumes in one command; a volume has about 1 KiB.
 const VOLUMES_MAX: usize = 100;
@@ -36,7 +36,7 @@ pub(crate) fn of_commit(view: &View, candidate: &Candidate) -> Vec<Command> {
 }
 
 /// The commands that mark the volumes whose PVCs are deleted with `deletes`, when a source moves to
-/// `tip`.
+/// `tip`, and that record what operators have generated.
 pub(crate) fn marks(view: &View, source: &str, tip: &CommitId, deletes: Vec<Key>) -> Vec<Command> {
     let Some(head) = view.head_of(source).filter(|_| !deletes.is_empty()) else {
         return Vec::new();
@@ -63,7 +63,9 @@ pub(crate) fn marks(view: &View, source: &str, tip: &CommitId, deletes: Vec<Key>
         }
         batch.into_commands()
     });
-    commands.collect()
+    let records =
+        recovery::record_deletion(view, &range, &cascade.deletes, |one| cascade.reaches(one));
+    commands.chain(records).collect()
 }
 
 /// The objects that a commit deletes, and the custom kinds whose definitions are among them.

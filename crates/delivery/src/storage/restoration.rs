@@ -17,7 +17,10 @@ use scheduler::{claim_data, claim_data::DeletedData};
 use state::View;
 
 use super::deletion::owner;
-use crate::candidate::{Candidate, differs};
+use crate::{
+    candidate::{Candidate, differs},
+    recovery::{self, Stage},
+};
 
 /// The prefix with which `git revert` identifies the reverted commit.
 const REVERTS: &str = "This reverts commit ";
@@ -41,8 +44,59 @@ pub trait History {
     fn contains(&self, later: &CommitId, earlier: &CommitId) -> bool;
 }
 
-/// Records in a candidate the volumes whose deletion it reverts.
+/// Records in a candidate the volumes and the generated objects whose deletion it reverts.
 pub fn note<H: History>(
+    view: &View,
+    candidate: &mut Candidate,
+    history: &H,
+) -> Result<(), H::Error> {
+    note_volumes(view, candidate, history)?;
+    candidate.recovered = reverted_records(view, candidate, history)?;
+    recovery::add_runtime_fields(view, candidate);
+    Ok(())
+}
+
+/// For each generated object, the record of the first deletion that a candidate reverts.
+fn reverted_records<H: History>(
+    view: &View,
+    candidate: &Candidate,
+    history: &H,
+) -> Result<Vec<Key>, H::Error> {
+    let mut records = Vec::from_iter(recovery::stored(view).filter_map(|(secret, record)| {
+        let Stage::Deleted(range) = &record.stage else { return None };
+        Some((secret.key(), record, CommitRange::parse(range)?))
+    }));
+    if records.is_empty() {
+        return Ok(Vec::new());
+    }
+    let head = view.head_of(&candidate.spec.source).map(|head| &head.commit);
+    let reverted = reverted(history, head, &candidate.commit)?;
+    let changed = Vec::from_iter(candidate.wanted.iter().filter(|desired| differs(view, desired)));
+    records.retain(|(_, record, range)| {
+        let key = record.object.key();
+        let is_near =
+            |object: &Object| object.key().namespace == key.namespace || brings(object, key);
+        reverted.iter().any(|id| is_in(history, id, range))
+            && history.contains(&candidate.commit, &range.tip)
+            && changed.iter().any(|one| is_near(&one.object))
+            // The nodes of a rebuilt cluster have not reported their volumes yet.
+            && (head.is_none() || recovery::has_data(view, record))
+    });
+    let due = recovery::stored(view).filter(|(_, record)| record.stage == Stage::Due);
+    let due = BTreeSet::from_iter(due.map(|(_, record)| record.object.key()));
+    let mut oldest = BTreeMap::<&Key, (&Key, CommitRange)>::new();
+    for (secret, record, range) in records {
+        let key = record.object.key();
+        if !due.contains(key)
+            && oldest.get(key).is_none_or(|(_, other)| history.contains(&other.base, &range.tip))
+        {
+            oldest.insert(key, (secret, range));
+        }
+    }
+    Ok(oldest.into_values().map(|(secret, _)| secret.clone()).collect())
+}
+
+fn note_volumes<H: History>(
     view: &View,
     candidate: &mut Candidate,
     history: &H,

@@ -2,5 +2,6 @@
 //! on commits).
 
 pub(crate) mod recall;
+mod recovery_record;
 mod source_status;
 pub(crate) mod status_writer;

@@ -2,6 +2,7 @@
 
 pub(crate) mod bootstrap;
 pub(crate) mod commit;
+mod disown;
 mod last_applied;
 mod monitoring;
 mod promotion;

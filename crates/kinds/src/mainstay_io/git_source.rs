@@ -5,7 +5,7 @@ use model::{CommitId, Problem, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Atomic, GitSourceUnits, Kind, helm::HelmSpec, meta::field::Check};
+use crate::{Atomic, GitSourceUnits, HealthCheckExpr, Kind, helm::HelmSpec, meta::field::Check};
 
 /// Maximum length of a source name, which is the prefix of its commits' names.
 pub(super) const SOURCE_NAME_MAX: usize = 180;
@@ -66,6 +66,10 @@ pub struct GitSourceSpec {
     /// overrides both.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deadlines: Vec<PathDeadline>,
+    /// CEL rules for the health of custom kinds. They replace the standard conditions, and take
+    /// precedence over the rules of the main source.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub health_check_exprs: Vec<HealthCheckExpr>,
     /// The signatures that commits require. If unset, the cluster accepts commits from anyone who
     /// can push.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -296,6 +300,9 @@ impl Kind for GitSource {
         let wrong = |deadline: &PathDeadline| deadline.problem();
         if let Some(why) = spec.deadlines.iter().find_map(wrong) {
             check.forbidden("spec.deadlines", &why);
+        }
+        if let Some(why) = spec.health_check_exprs.iter().find_map(HealthCheckExpr::problem) {
+            check.forbidden("spec.healthCheckExprs", &why);
         }
         let name = self.metadata.name.clone().unwrap_or_default();
         if name.len() > SOURCE_NAME_MAX {

@@ -16,6 +16,7 @@ mod commit;
 pub(crate) mod commit_counts;
 mod freeze;
 mod git_source;
+pub(crate) mod health_check;
 pub mod helm;
 pub(crate) mod order;
 pub mod replication;

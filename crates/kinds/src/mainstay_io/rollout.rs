@@ -42,6 +42,10 @@ pub struct CommitRollout {
     /// finished. That rollout still waits for them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub scaled_to_zero: Vec<String>,
+    /// The workloads whose configuration this commit changed, and that have not started a working
+    /// pod with it yet. If such a pod fails, the failure is attributed to this commit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_restarted: Vec<String>,
     /// The IDs of the commits that this commit reverts, or that commits applied with it revert.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reverts: Vec<String>,

@@ -365,6 +365,12 @@ impl KindInfo {
         }
     }
 
+    /// Whether the controller of a custom resource has yet to report: its kind has conditions and
+    /// printer columns with a state, and all of those columns are empty.
+    pub fn awaits_status(&self, object: &model::Object) -> bool {
+        matches!(&self.nature, Nature::Custom(custom) if custom.awaits_status(object))
+    }
+
     /// The structural schema of a custom kind at `api_version`; `None` for built-in kinds.
     pub fn structural_schema(&self, api_version: &str) -> Option<&Value> {
         match &self.nature {

@@ -20,6 +20,7 @@ fn large_commit() -> Candidate {
         wanted.push(state::DesiredObject { object, ..wanted[0].clone() });
     }
     Candidate {
+        recovered: Vec::new(),
         commit,
         spec: kinds::CommitSpec { source: "main".into(), ..Default::default() },
         seen_at: at(60),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use apiserver::{
-    CommitFailure, Draft, Failure, GitOpsBackend, Peer, RollbackRequest, WriteRequest,
-    cli_routes::RollbackReport,
+    CommitFailure, DisownReport, DisownRequest, Draft, Failure, GitOpsBackend, Peer,
+    RollbackRequest, WriteRequest, cli_routes::RollbackReport,
 };
 use axum::{body::Bytes, http::HeaderMap};
 use futures_util::{FutureExt, future::BoxFuture};
@@ -118,6 +118,30 @@ impl GitOpsBackend for Backend {
             let Some(origin) = view.origin(&key) else { return Ok(None) };
             let found = self.source(&origin.source)?.pushed_manifest(key, &view).await;
             found.map_err(|e| Failure::unavailable(e.to_string()))
+        }
+        .boxed()
+    }
+
+    fn written_fields(
+        &self,
+        key: model::Key,
+    ) -> BoxFuture<'_, Option<kinds::ownership::WrittenFields>> {
+        async move {
+            let view = self.store.view();
+            self.source(&view.origin(&key)?.source).ok()?.written_fields(key, &view).await
+        }
+        .boxed()
+    }
+
+    fn disown(
+        &self,
+        request: DisownRequest,
+        who: Peer,
+    ) -> BoxFuture<'_, Result<DisownReport, Failure>> {
+        async move {
+            let report = self.source(&request.source)?.disown(request, who, self).await?;
+            self.nudge.send(SyncScope::All);
+            Ok(report)
         }
         .boxed()
     }

@@ -21,6 +21,7 @@ use crate::Error;
 pub fn check_source(config: &SourceConfig) -> Result<(), Error> {
     remote(config)?;
     deadlines(config)?;
+    health_checks(config)?;
     limits(config)?;
     signers(config)?;
     age_keys(config)?;
@@ -72,6 +73,11 @@ pub(crate) fn signers(config: &SourceConfig) -> Result<Keys, Error> {
         .map_err(|e| Error::Config(format!("source.verify.{e}")))
 }
 
+fn health_checks(config: &SourceConfig) -> Result<(), Error> {
+    let problem = config.health_check_exprs.iter().find_map(kinds::HealthCheckExpr::problem);
+    problem.map_or(Ok(()), |why| Err(Error::Config(format!("source.healthCheckExprs: {why}"))))
+}
+
 fn deadlines(config: &SourceConfig) -> Result<(), Error> {
     let wrong = |deadline: &PathDeadline| deadline.problem();
     match config.deadlines.iter().find_map(wrong) {
@@ -115,6 +121,7 @@ pub(crate) async fn open_mirror(
     remote: Remote,
 ) -> Result<Arc<Mirror>, Error> {
     deadlines(config)?;
+    health_checks(config)?;
     limits(config)?;
     let dir = dir.join("mirror.git");
     let key = signing_key(config)?;
@@ -164,6 +171,7 @@ pub(crate) fn spec(config: &SourceConfig) -> GitSourceSpec {
         fast_forward_only: config.fast_forward_only,
         on_failure: config.on_failure,
         deadlines: config.deadlines.clone(),
+        health_check_exprs: config.health_check_exprs.clone(),
         ..GitSourceSpec::default()
     }
 }

@@ -65,6 +65,11 @@ pub(crate) fn spawn(
         let (store, stats) = (&server.store, &server.notices);
         Ok(join_all(receivers.map(|one| one.run(store.clone(), stats.clone(), stop.clone()))))
     }));
+    loops.spawn(
+        restarter
+            .clone()
+            .run(&[], |server, _, stop| Ok(server.main_source.clone().push_recovery_records(stop))),
+    );
     loops.spawn(restarter.run(&[Section::Notify], |server, active, stop| {
         let notify = active.config.notify.iter();
         let hearers = notify

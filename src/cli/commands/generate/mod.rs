@@ -133,6 +133,7 @@ pub(crate) fn schemas() -> BTreeMap<String, Value> {
         ("volumes", schema::<Vec<report::ClaimLine>>()),
         ("rebalance", schema::<report::RebalanceReport>()),
         ("tree", schema::<report::TreeReport>()),
+        ("disown", schema::<crate::apiserver::DisownReport>()),
         ("adopt", schema::<crate::apiserver::AdoptReport>()),
         ("freeze", schema::<crate::apiserver::FreezeReport>()),
         ("vet", schema::<super::vet::VetReport>()),

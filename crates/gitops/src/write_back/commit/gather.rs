@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use apiserver::{CommitFailure, WriteRequest, adoptable};
 use delivery::{admit, admit::Facts, freeze, side_effects};
 use git::Message;
-use kinds::{CommitSpec, Freeze, GitSourceSpec};
+use kinds::{CommitSpec, Freeze, GitSourceSpec, ownership::RuntimeFields};
 use model::{FileChanges, Key, Object, Problem, Seal, Timestamp};
 use render::{
     PathContent,
@@ -285,6 +285,9 @@ pub(super) fn change(
         }
         now["spec"]["replicas"] = before["spec"]["replicas"].clone();
     }
+    // Where the manifest has a default or an empty value, the writer saw a controller's.
+    let now =
+        view.object(&request.key).map(RuntimeFields::of).unwrap_or_default().removed_from(now);
     match delta.conflicts(Some(before), Some(&with_rest(&now, before))) {
         fields if fields.is_empty() => Ok(edit::Edit::Change(delta)),
         fields => Err(CommitFailure::Conflict { fields, other: last_author(view, &request.key) }),

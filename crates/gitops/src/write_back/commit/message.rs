@@ -3,10 +3,12 @@
 use apiserver::WriteRequest;
 use controllers::storage::takes_claims;
 use delivery::{
+    disown::CALLER_TRAILER,
     failure::ON_FAILURE_TRAILER,
     purpose::{OPERATION_TRAILER, Operation, VIA_TRAILER},
 };
 use git::{Message, Person};
+use kinds::ownership::committing_accounts::USER_PREFIX;
 use model::{Key, Timestamp};
 use render::edit;
 
@@ -29,6 +31,7 @@ pub(super) struct Line {
     takes_claims: bool,
     operation: Option<Operation>,
     is_from_helm: bool,
+    is_from_service_account: bool,
 }
 
 impl Line {
@@ -51,7 +54,18 @@ impl Line {
         let takes_claims = values.is_some_and(|(before, after)| takes_claims(before, after));
         let (key, via) = (request.key.clone(), request.via.clone());
         let (operation, is_from_helm) = (class::operation(request), class::is_from_helm(request));
-        Self { verb, key, text, via, deletes, takes_claims, operation, is_from_helm }
+        let is_from_service_account = request.author.starts_with(USER_PREFIX);
+        Self {
+            verb,
+            key,
+            text,
+            via,
+            deletes,
+            takes_claims,
+            operation,
+            is_from_helm,
+            is_from_service_account,
+        }
     }
 }
 
@@ -68,6 +82,9 @@ pub(super) fn message(lines: &[Line], leaves_nothing: bool) -> Message {
     let operations = lines.iter().map(|line| line.operation.map(Operation::as_str));
     if let Some(operations) = operations.collect::<Option<std::collections::BTreeSet<&str>>>() {
         trailers.extend(operations.iter().map(|o| (OPERATION_TRAILER.to_owned(), (*o).to_owned())));
+    }
+    if lines.iter().any(|line| line.is_from_service_account) {
+        trailers.push((CALLER_TRAILER.to_owned(), "ServiceAccount".to_owned()));
     }
     if lines.iter().any(|line| line.is_from_helm) {
         trailers.push((ON_FAILURE_TRAILER.to_owned(), "ignore".to_owned()));

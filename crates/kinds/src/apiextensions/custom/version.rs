@@ -62,6 +62,8 @@ pub struct ScalePaths {
 /// A printer column.
 #[derive(Debug)]
 struct PrinterColumn {
+    /// Whether it shows a text from the status, such as a phase or a condition.
+    shows_state: bool,
     name: String,
     type_: String,
     format: String,
@@ -105,6 +107,7 @@ impl Version {
                 columns
                     .iter()
                     .map(|c| PrinterColumn {
+                        shows_state: c.type_ == "string" && c.json_path.starts_with(".status"),
                         name: c.name.clone(),
                         type_: c.type_.clone(),
                         format: c.format.clone().unwrap_or_default(),
@@ -135,6 +138,7 @@ impl Version {
 /// The column of a kind that defines no columns.
 fn age_column() -> PrinterColumn {
     PrinterColumn {
+        shows_state: false,
         name: "Age".to_owned(),
         type_: "date".to_owned(),
         format: String::new(),
@@ -215,6 +219,21 @@ impl Custom {
             structural::default_fields(&mut value, version.schema());
         }
         value
+    }
+
+    /// See [`crate::KindInfo::awaits_status`].
+    pub(crate) fn awaits_status(&self, object: &model::Object) -> bool {
+        let version = object.api_version();
+        let conditions = self
+            .schema(version)
+            .and_then(|one| one.pointer("/properties/status/properties/conditions"));
+        let columns = self.version(version).map(|v| &*v.columns).unwrap_or_default();
+        let paths = Vec::from_iter(columns.iter().filter(|c| c.shows_state).flat_map(|c| &c.path));
+        if conditions.is_none() || paths.is_empty() {
+            return false;
+        }
+        let value = object.value();
+        paths.iter().all(|path| path.first(&value).is_none())
     }
 
     /// The columns of one version, in the form of a Table.

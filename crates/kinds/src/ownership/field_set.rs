@@ -10,24 +10,24 @@ const DEPTH_MAX: usize = 128;
 
 /// A set of fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct FieldSet {
+pub struct FieldSet {
     /// Whether the value at this place is in the set.
     here: bool,
     below: BTreeMap<String, FieldSet>,
 }
 
 /// The step to a field.
-pub(super) fn to_field(name: &str) -> String {
+pub fn to_field(name: &str) -> String {
     format!("f:{name}")
 }
 
 /// The step to a value of a set.
-pub(super) fn to_value(value: &Value) -> String {
+pub fn to_value(value: &Value) -> String {
     format!("v:{value}")
 }
 
 /// The step to an item with these keys.
-pub(super) fn to_item(keys: &BTreeMap<&str, Value>) -> String {
+pub fn to_item(keys: &BTreeMap<&str, Value>) -> String {
     let map: Map<String, Value> = keys.iter().map(|(k, v)| ((*k).to_owned(), v.clone())).collect();
     let mut pairs: Vec<(&String, &Value)> = map.iter().collect();
     pairs.sort_by_key(|(key, _)| *key);
@@ -37,11 +37,13 @@ pub(super) fn to_item(keys: &BTreeMap<&str, Value>) -> String {
 }
 
 impl FieldSet {
-    pub(super) fn is_empty(&self) -> bool {
+    /// Whether the set has no member.
+    pub fn is_empty(&self) -> bool {
         !self.here && self.below.is_empty()
     }
 
-    pub(super) fn insert(&mut self, path: &[String]) {
+    /// Adds a member.
+    pub fn insert(&mut self, path: &[String]) {
         match path.split_first() {
             None => self.here = true,
             Some((step, rest)) => self.below.entry(step.clone()).or_default().insert(rest),
@@ -49,16 +51,17 @@ impl FieldSet {
     }
 
     /// The part of the set below a step.
-    pub(super) fn at(&self, step: &str) -> Option<&Self> {
+    pub fn at(&self, step: &str) -> Option<&Self> {
         self.below.get(step)
     }
 
     /// Whether the value at this place is in the set.
-    pub(super) fn is_here(&self) -> bool {
+    pub fn is_here(&self) -> bool {
         self.here
     }
 
-    pub(super) fn union(&self, other: &Self) -> Self {
+    /// The members of either set.
+    pub fn union(&self, other: &Self) -> Self {
         let mut all = self.clone();
         all.here |= other.here;
         for (step, set) in &other.below {
@@ -68,7 +71,8 @@ impl FieldSet {
         all
     }
 
-    pub(super) fn difference(&self, other: &Self) -> Self {
+    /// The members that the other set lacks.
+    pub fn difference(&self, other: &Self) -> Self {
         let here = self.here && !other.here;
         self.each(here, |step, set| match other.below.get(step) {
             Some(gone) => set.difference(gone),
@@ -76,7 +80,8 @@ impl FieldSet {
         })
     }
 
-    pub(super) fn intersection(&self, other: &Self) -> Self {
+    /// The members of both sets.
+    pub fn intersection(&self, other: &Self) -> Self {
         let here = self.here && other.here;
         self.each(here, |step, set| {
             other.below.get(step).map(|kept| set.intersection(kept)).unwrap_or_default()
@@ -89,7 +94,7 @@ impl FieldSet {
     }
 
     /// The set without a place and the fields below it.
-    pub(super) fn without(mut self, path: &[&str]) -> Self {
+    pub fn without(mut self, path: &[&str]) -> Self {
         self.cut(path);
         self
     }
@@ -110,7 +115,7 @@ impl FieldSet {
     }
 
     /// The set without one field; the fields below it stay.
-    pub(super) fn without_member(mut self, step: &str) -> Self {
+    pub fn without_member(mut self, step: &str) -> Self {
         if let Some(set) = self.below.get_mut(step) {
             set.here = false;
             if set.is_empty() {
@@ -122,7 +127,7 @@ impl FieldSet {
 
     /// The set with all fields on the path to a member: the owner of `spec.replicas` also holds
     /// `spec`.
-    pub(super) fn with_ways(&self) -> Self {
+    pub fn with_ways(&self) -> Self {
         let below = self.below.iter().map(|(step, set)| {
             let mut set = set.with_ways();
             set.here |= step.starts_with("f:");
@@ -132,22 +137,21 @@ impl FieldSet {
     }
 
     /// The members as texts: `.spec.containers[name="web"].image`.
-    pub(super) fn paths(&self) -> Vec<String> {
-        let mut found = Vec::new();
-        self.collect("", &mut found);
+    pub fn paths(&self) -> Vec<String> {
+        self.members().iter().map(|steps| steps.iter().map(|step| spoken(step)).collect()).collect()
+    }
+
+    /// The steps to each member.
+    pub(super) fn members(&self) -> Vec<Vec<String>> {
+        let mut found = Vec::from_iter(self.here.then(Vec::new));
+        for (step, set) in &self.below {
+            found.extend(set.members().into_iter().map(|rest| [vec![step.clone()], rest].concat()));
+        }
         found
     }
 
-    fn collect(&self, path: &str, found: &mut Vec<String>) {
-        if self.here {
-            found.push(path.to_owned());
-        }
-        for (step, set) in &self.below {
-            set.collect(&format!("{path}{}", spoken(step)), found);
-        }
-    }
-
-    pub(super) fn to_json(&self) -> Value {
+    /// Writes FieldsV1.
+    pub fn to_json(&self) -> Value {
         let mut map = Map::new();
         if self.here && !self.below.is_empty() {
             map.insert(".".to_owned(), Value::Object(Map::new()));
@@ -159,7 +163,7 @@ impl FieldSet {
     }
 
     /// Reads FieldsV1; leaves out parts that are not valid.
-    pub(super) fn from_json(value: &Value) -> Self {
+    pub fn from_json(value: &Value) -> Self {
         let mut set = Self::read(value, 0);
         set.here = false;
         set
@@ -178,7 +182,7 @@ impl FieldSet {
 }
 
 /// A step in Kubernetes' notation.
-pub(super) fn spoken(step: &str) -> String {
+pub fn spoken(step: &str) -> String {
     let (kind, rest) = step.split_at_checked(2).unwrap_or((step, ""));
     match kind {
         "f:" => format!(".{rest}"),

@@ -1,6 +1,9 @@
 //! The schema at a position in an object: a map, a type of list, or a single value.
 
-use kinds::{
+use std::collections::BTreeMap;
+
+use super::field_set;
+use crate::{
     KindInfo,
     codec::{
         types,
@@ -11,7 +14,7 @@ use serde_json::Value;
 
 /// A position in an object, with its schema.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Schema<'a> {
+pub enum Schema<'a> {
     /// Without a schema: maps are merged, lists are single values.
     Deduced,
     /// A position in a built-in kind of Kubernetes.
@@ -29,7 +32,7 @@ pub(crate) enum Schema<'a> {
 
 /// The way in which a value is owned.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Shape<'a> {
+pub enum Shape<'a> {
     /// A single value, whatever its type.
     Leaf,
     /// Each field has its own owners.
@@ -46,7 +49,7 @@ static TEXT: Type = Type::String;
 impl<'a> Schema<'a> {
     /// The schema of a kind at `api_version`: that of its definition, that of a built-in kind, or
     /// else none.
-    pub(crate) fn of(info: &'a KindInfo, api_version: &str) -> Self {
+    pub fn of(info: &'a KindInfo, api_version: &str) -> Self {
         match info.structural_schema(api_version) {
             Some(schema) => Schema::Structural(schema, true),
             None => Schema::named(api_version, &info.kind),
@@ -54,7 +57,7 @@ impl<'a> Schema<'a> {
     }
 
     /// The schema of a built-in kind, by name.
-    pub(crate) fn named(api_version: &str, kind: &str) -> Schema<'static> {
+    pub fn named(api_version: &str, kind: &str) -> Schema<'static> {
         match types::of_kind(api_version, kind) {
             Some(name) => Schema::<'static>::Kind(name),
             None => Schema::<'static>::Deduced,
@@ -62,7 +65,7 @@ impl<'a> Schema<'a> {
     }
 
     /// Whether this is the schema of a built-in kind.
-    pub(crate) fn is_built_in(self) -> bool {
+    pub fn is_built_in(self) -> bool {
         matches!(self, Schema::Kind(_) | Schema::Typed { .. })
     }
 
@@ -75,7 +78,7 @@ impl<'a> Schema<'a> {
     }
 
     /// The way in which `value` is owned at this position.
-    pub(super) fn shape(self, value: &Value) -> Shape<'a> {
+    pub fn shape(self, value: &Value) -> Shape<'a> {
         match value {
             Value::Object(_) => self.map_shape(),
             Value::Array(_) => self.list_shape(),
@@ -118,7 +121,7 @@ impl<'a> Schema<'a> {
     }
 
     /// The schema of a field; `None` when there is no such field.
-    pub(super) fn field(self, name: &str) -> Option<Schema<'a>> {
+    pub fn field(self, name: &str) -> Option<Schema<'a>> {
         match self {
             Schema::Deduced => Some(Schema::Deduced),
             Schema::Typed { typ: Type::Map(item), .. } => {
@@ -142,7 +145,7 @@ impl<'a> Schema<'a> {
     }
 
     /// The schema of a list's items.
-    pub(super) fn item(self) -> Schema<'a> {
+    pub fn item(self) -> Schema<'a> {
         match self {
             Schema::Typed { typ: Type::List(item), .. } => Schema::Typed { typ: item, field: None },
             Schema::Structural(schema, _) if schema["items"].is_object() => {
@@ -153,7 +156,7 @@ impl<'a> Schema<'a> {
     }
 
     /// Whether the schema names a field; false for a key of a map.
-    pub(super) fn declares(self, name: &str) -> bool {
+    pub fn declares(self, name: &str) -> bool {
         match self {
             Schema::Kind(_) | Schema::Typed { typ: Type::Message(_), .. } => true,
             Schema::Structural(_, true) => true,
@@ -164,7 +167,7 @@ impl<'a> Schema<'a> {
 
     /// The value that Kubernetes writes for an absent field: an empty struct, or a list that is
     /// written even when it is empty.
-    pub(super) fn always(self, name: &str) -> Option<Value> {
+    pub fn always(self, name: &str) -> Option<Value> {
         match self {
             Schema::Kind(_) | Schema::Typed { typ: Type::Message(_), .. } => {}
             Schema::Structural(_, true) if name == "metadata" => {
@@ -181,7 +184,7 @@ impl<'a> Schema<'a> {
     }
 
     /// The default of an item's key.
-    pub(super) fn key_default(self, key: &str) -> Option<Value> {
+    pub fn key_default(self, key: &str) -> Option<Value> {
         match self {
             // The only defaulted keys of Kubernetes' own lists: ports of containers and Services.
             Schema::Typed { typ: Type::Message("core.v1.ContainerPort"), .. }
@@ -194,12 +197,29 @@ impl<'a> Schema<'a> {
     }
 
     /// The field that holds this position, with its strategy for strategic merge patches.
-    pub(super) fn strategy(self) -> Option<&'a Field> {
+    pub fn strategy(self) -> Option<&'a Field> {
         match self {
             Schema::Typed { field, .. } => field,
             _ => None,
         }
     }
+}
+
+/// The step to an item of a list that is owned item by item.
+fn step(shape: &Shape<'_>, item: &Value, schema: Schema<'_>) -> String {
+    let Shape::Keyed(keys) = shape else { return field_set::to_value(item) };
+    let mut found = BTreeMap::new();
+    for key in keys {
+        if let Some(value) = item.get(*key).cloned().or_else(|| schema.key_default(key)) {
+            found.insert(*key, value);
+        }
+    }
+    field_set::to_item(&found)
+}
+
+/// The items of a list with their steps.
+pub fn steps(shape: &Shape<'_>, items: &[Value], schema: Schema<'_>) -> Vec<String> {
+    items.iter().map(|item| step(shape, item, schema)).collect()
 }
 
 /// Whether the value is a whole object, whose metadata no schema lists.
