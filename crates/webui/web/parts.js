@@ -42,6 +42,7 @@ const PASSING = new Set([
   'Pending',
   'PodInitializing',
   'Progressing',
+  'Reconciling',
   'Running',
   'Terminating',
   'Unknown',
@@ -55,6 +56,7 @@ export const commitTone = (line) => (line.failure ? 'bad' : (COMMIT_TONES[line.s
 
 /** The tone of an object's health. */
 export function tone({ settled, faulty, state, message = '' }) {
+  if (settled && state === 'NotReported') return 'idle';
   if (settled) return state === 'Paused' || state === 'Suspended' ? 'held' : 'good';
   return !faulty && PASSING.has(state) && !STUCK.test(message) ? 'busy' : 'bad';
 }

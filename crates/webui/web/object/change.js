@@ -1,6 +1,7 @@
 // Turns edited text into a write that conflicts only with concurrent changes of the same fields.
 
 import { Refusal, get } from '../server.js';
+import { CREATED_BY, RUNTIME_FIELDS } from './data.js';
 import { isEqual, merge, mergePatch } from './merge.js';
 import { unmasked } from './secrets.js';
 import { sendPatch } from './writes.js';
@@ -16,6 +17,8 @@ const ATTEMPTS_MAX = 8;
 const MANAGED_ANNOTATIONS = [
   'mainstay.io/commit',
   'mainstay.io/source',
+  CREATED_BY,
+  RUNTIME_FIELDS,
   'deployment.kubernetes.io/revision',
   'kubectl.kubernetes.io/last-applied-configuration',
 ];

@@ -82,6 +82,12 @@ export function originOf(object) {
   return { place: annotations?.['mainstay.io/source'], commit: annotations?.['mainstay.io/commit'] };
 }
 
+export const CREATED_BY = 'local.mainstay.io/created-by';
+export const RUNTIME_FIELDS = 'local.mainstay.io/runtime-fields';
+
+/** A ServiceAccount as `namespace/name`; other users keep their names. */
+export const accountOf = (/** @type {string} */ user) => user.replace(/^system:serviceaccount:(.*):/, '$1/');
+
 /** @type {(verb: string, data: Data) => boolean} */
 export const may = (verb, { live, kind: { group, resource, verbs }, key: { namespace, name } }) =>
   Boolean(live) && verbs.includes(verb) && mayDo({ group, resource, verb, namespace, name });

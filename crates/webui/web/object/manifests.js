@@ -6,7 +6,7 @@ import { commitsOf } from './data.js';
 import { textDiff } from './diff.js';
 import { listing } from './listing.js';
 import { isEqual } from './merge.js';
-import { originLinks } from './origin.js';
+import { originLinks, runtimeOrigins } from './origin.js';
 import { isSecret, masked, revealButton } from './secrets.js';
 import { toYaml, yamlLines } from './yaml.js';
 
@@ -31,11 +31,12 @@ export function liveTab(data, redraw) {
   const hidden = masked(live, data);
   const shown = data.revealed.has('values') ? live : hidden;
   const desired = manifest && masked(manifest.desired, data);
+  const setBy = runtimeOrigins(live);
   // A value that differs from the manifest's does not come from its line.
   const aside = (/** @type {string[]} */ path) => {
     const isString = path[0] === 'data' && desired?.stringData?.[path[1]] !== undefined;
     const inGit = isString ? ['stringData', path[1]] : path;
-    return isEqual(valueAt(hidden, path), valueAt(desired, inGit)) && originLinks(data, inGit);
+    return setBy(path) || (isEqual(valueAt(hidden, path), valueAt(desired, inGit)) && originLinks(data, inGit));
   };
   const object = { ...shown, metadata: { ...shown.metadata, managedFields: undefined } };
   const heading = [
@@ -78,7 +79,7 @@ export function diffTab(data) {
   const same = `No differences: the live object matches ${notice ? 'the applied commit' : 'Git'}.`;
   const [live, desired] = [masked(comparable.live, data), masked(comparable.desired, data)];
   const legend = [h('span', { class: 'state bad' }, '− Live'), h('span', { class: 'state good' }, '+ Desired')];
-  const ignored = `${isSecret(data) ? 'Secret values, status' : 'Status'} and controller-managed metadata`;
+  const ignored = `${isSecret(data) ? 'Secret values, status' : 'Status'}, runtime fields and controller-managed metadata`;
   return [
     notice,
     isEqual(live, desired)

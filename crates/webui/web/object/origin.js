@@ -1,13 +1,15 @@
-// Where a field comes from: links to its line and its commit, and a dialog with both.
+// Where a field comes from: links to its line and its commit with a dialog for both, or its controller.
 
 import { ask } from '../actions.js';
 import { h } from '../draw.js';
 import { hrefs, when } from '../parts.js';
 import { short } from '../text.js';
-import { commitsOf, getManifest, overview } from './data.js';
+import { RUNTIME_FIELDS, accountOf, commitsOf, getManifest, overview } from './data.js';
 import { listing } from './listing.js';
+import { isEqual } from './merge.js';
 import { isSecret, onRequest } from './secrets.js';
 
+/** @import { Fields } from '../resources/api.js' */
 /** @import { Data, Manifest, Origin } from './data.js' */
 
 const CONTEXT_LINES = 8;
@@ -18,6 +20,31 @@ const pointerOf = (/** @type {string[]} */ path) =>
 /** The attributes of a link to the Git host. */
 const external = (/** @type {string | undefined} */ href) =>
   href && /^https?:/.test(href) ? { href, target: '_blank', rel: 'noreferrer' } : null;
+
+/**
+ * Returns a function that names the controller that set a field, if any.
+ * @param {Fields} live
+ */
+export function runtimeOrigins(live) {
+  const sets = Object.entries(JSON.parse(live.metadata.annotations?.[RUNTIME_FIELDS] || '{}'));
+  return (/** @type {string[]} */ path) => {
+    const user = sets.find(([, set]) => covers(set, live, path))?.[0];
+    return user && h('span', { class: 'origin runtime', title: user }, h('span', `Set by ${accountOf(user)}`));
+  };
+}
+
+/** @type {(set: Fields, parent: any, path: string[]) => boolean} Whether FieldsV1 has a field, or one around it. */
+function covers(set, parent, [name, ...rest]) {
+  const value = parent?.[name];
+  if (value === undefined) return false;
+  const isItem = (/** @type {string} */ step) =>
+    step.startsWith('k:')
+      ? Object.entries(JSON.parse(step.slice(2))).every(([key, wanted]) => value?.[key] === wanted)
+      : step === `i:${name}` || (step.startsWith('v:') && isEqual(JSON.parse(step.slice(2)), value));
+  const step = Array.isArray(parent) ? Object.keys(set).find(isItem) : `f:${name}`;
+  const below = step && set[step];
+  return Boolean(below) && ('.' in below || !Object.keys(below).length || covers(below, value, rest));
+}
 
 /**
  * @param {Data} data

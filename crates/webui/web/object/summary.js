@@ -91,7 +91,7 @@ function steps(why) {
   const link = (/** @type {Step} */ { what, name }) => {
     if (what === 'commit') return commitLink(name);
     if (/^[A-Z]/.test(what)) return objectLink(`${what} ${name}`);
-    return what === 'file' ? h('code', name) : name;
+    return what === 'file' || what === 'field' ? h('code', name) : name;
   };
   const rows = why.map((step, at) => ({
     key: `${at} ${step.what}`,

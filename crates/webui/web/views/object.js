@@ -2,7 +2,7 @@
 
 import * as actions from '../actions.js';
 import { h } from '../draw.js';
-import { healthOf, load, may, originOf, workloadOf } from '../object/data.js';
+import { CREATED_BY, accountOf, healthOf, load, may, nameOf, originOf, workloadOf } from '../object/data.js';
 import { deleteButton, restartButton } from '../object/operations.js';
 import { podLinks, summary } from '../object/summary.js';
 import { commitLink, hrefs, state, title, tone } from '../parts.js';
@@ -92,12 +92,24 @@ function heading(data) {
 }
 
 /**
+ * The overview omits the custom resources that are ready or report nothing.
+ * @param {Data['key']} key
+ * @param {Data['why']} why
+ */
+function settledHealth(key, why) {
+  const own = why.find(({ what, name }) => `${what} ${name}` === nameOf(key));
+  const word = own?.says.match(/^1\/1 (Ready|NotReported)$/)?.[1];
+  return word ? { state: word, settled: true, faulty: false } : null;
+}
+
+/**
  * The state, and the line and the commit from which the object comes.
  * @param {Data} data
  */
-function facts({ key, live, report, pods, manifest }) {
+function facts({ key, live, report, pods, manifest, why }) {
   const workload = workloadOf(key);
-  const health = healthOf(key) ?? (key.kind === 'Pod' ? pods[0] : null);
+  const health = healthOf(key) ?? (key.kind === 'Pod' ? pods[0] : settledHealth(key, why));
+  const creator = live?.metadata.annotations?.[CREATED_BY];
   const { place = report?.source, commit = report?.commit } = originOf(live);
   return h(
     'p',
@@ -105,6 +117,7 @@ function facts({ key, live, report, pods, manifest }) {
     health ? state(tone(health), health.state) : null,
     workload ? h('span', `${workload.ready} of ${workload.desired} ready`) : null,
     place ? h('code', place) : live && h('span', 'Not defined in Git'),
+    creator ? h('span', `created by ${accountOf(creator)}`) : null,
     place && commit ? h('span', 'changed by ', commitLink(commit, workload?.source ?? manifest?.source)) : null,
   );
 }
