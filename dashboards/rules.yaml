@@ -233,9 +233,9 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} has fewer available pods than required"
+          summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} is unavailable"
           runbook: docs/operations/alerts.md#mainstayworkloaddown
-          description: "`mainstay status` shows why its pod is unavailable."
+          description: "A workload has fewer available pods than required, or a custom resource is not ready. `mainstay status` shows why."
       - alert: MainstayStatefulSetUnavailable
         expr: >-
           max by (namespace, statefulset) (kube_statefulset_status_replicas_available)
