@@ -126,6 +126,14 @@ groups:
         annotations:
           summary: Status updates have been waiting to be written to Git for 10 minutes
           runbook: docs/operations/alerts.md#mainstaystatusnotwritten
+      - alert: MainstayRecoveryRecordNotPushed
+        expr: max(mainstay_recovery_record_push_failed) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A cluster rebuilt from the repository would lack Secrets or PVCs of operators
+          runbook: docs/operations/alerts.md#mainstayrecoveryrecordnotpushed
+          description: "`mainstay status` shows why the branch mainstay/recovery is out of date."
       - alert: MainstayNoticesNotTaken
         expr: sum(increase(mainstay_notify_deliveries_total{result=~"failed|dropped"}[15m])) > 0
         for: 5m

@@ -200,6 +200,17 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="MainstayStatusNotWritten",alertstate="firing",severity="warning"}'
             value: 1
+  - name: MainstayRecoveryRecordNotPushed
+    interval: 1m
+    input_series:
+      - { series: mainstay_recovery_record_push_failed, values: 0x4 1x20 }
+    promql_expr_test:
+      - { eval_time: 19m, expr: 'ALERTS{alertname="MainstayRecoveryRecordNotPushed",alertstate="firing"}' }
+      - eval_time: 20m
+        expr: 'ALERTS{alertname="MainstayRecoveryRecordNotPushed",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayRecoveryRecordNotPushed",alertstate="firing",severity="warning"}'
+            value: 1
   - name: MainstayNoticesNotTaken
     interval: 1m
     input_series:

@@ -163,7 +163,7 @@ pub(crate) fn attribute(
         waiting.problem.message +=
             &format!("; its pods are the first to start with the configuration of {ids}");
     }
-    suspects.retain(|(_, status)| !may_have_reloaded(view, workload, status, inputs));
+    suspects.retain(|(_, status)| is_revertible(view, workload, status, inputs));
     let Some((newest, _)) = suspects.last() else { return };
     let ids = suspects.iter().map(|(id, _)| (*id).clone());
     let purpose = |id: &CommitId| Some(commits.get(id)?.rollout.as_ref()?.purpose);
@@ -182,22 +182,26 @@ pub(crate) fn attribute(
     }
 }
 
-/// Whether the old pods have had a commit's files for longer than its deadline. They may use them
-/// by now, so a revert is not known to be safe. Environment variables never change in a pod.
-fn may_have_reloaded(
+/// Whether reverting a commit is known to help. After its deadline, that takes a new pod, because an
+/// old one has failed before it read anything, and environment variables, because the old pods may
+/// use mounted files by now.
+fn is_revertible(
     view: &View,
     workload: &Object,
     status: &CommitStatus,
     inputs: &Inputs<'_>,
 ) -> bool {
     let admitted_at = Timestamp(status.timings.admitted_at.unwrap_or_default());
-    let is_late = failing_since(view, workload, status)
-        > Some(admitted_at.plus_seconds(deadline_seconds(status, inputs)));
+    let deadline = admitted_at.plus_seconds(deadline_seconds(status, inputs));
+    let is_new = |pod: &Pod| {
+        pod.metadata.creation_timestamp.as_ref().map(Timestamp::from) > Some(admitted_at)
+    };
     let volumes = template::pod_spec(workload).and_then(|spec| spec.volumes).unwrap_or_default();
-    is_late
-        && volumes
-            .iter()
-            .any(|one| one.config_map.is_some() || one.secret.is_some() || one.projected.is_some())
+    let has_files = volumes
+        .iter()
+        .any(|one| one.config_map.is_some() || one.secret.is_some() || one.projected.is_some());
+    failing_since(view, workload, status) <= Some(deadline)
+        || !has_files && restarted(view, workload, status).iter().all(|(pod, _)| is_new(pod))
 }
 
 fn failing_since(view: &View, workload: &Object, status: &CommitStatus) -> Option<Timestamp> {

@@ -35,9 +35,9 @@ pub enum Error {
     Webhook(Problem),
     /// The recovery record of a previous cluster is damaged, or sealed for another key.
     #[error(
-        "cannot decrypt the Secrets and PVCs of operators on the branch mainstay/recovery: add the previous cluster's key to source.decryption.ageKeyFile, or delete the branch to continue without them"
+        "cannot decrypt the Secrets and PVCs of operators on the branch {0}: add the previous cluster's key to source.decryption.ageKeyFile, or delete the branch to continue without them"
     )]
-    UnreadableRecoveryRecord,
+    UnreadableRecoveryRecord(String),
     /// The recovery record cannot be written.
     #[error("{0}")]
     RecoveryRecord(String),
@@ -75,7 +75,7 @@ pub(crate) fn reason_of(error: &Error) -> &'static str {
         Error::Git(git::Error::Corrupt { .. }) => "Corrupt",
         Error::Git(git::Error::Oversized { .. }) => "TooLarge",
         Error::Git(_) => "GitFailed",
-        Error::UnreadableRecord { .. } | Error::UnreadableRecoveryRecord => "RecordUnreadable",
+        Error::UnreadableRecord { .. } | Error::UnreadableRecoveryRecord(_) => "RecordUnreadable",
         Error::Webhook(_) => "WebhookFailed",
         _ => "NotRecorded",
     }

@@ -103,7 +103,10 @@ fn serves(workload: &Object) -> bool {
 
 fn report(view: &View, object: &Object) -> Report {
     if let Some(rule) = rule(view, object) {
-        return by_rule(rule, &object.value());
+        let commit =
+            view.origin(object.key()).and_then(|at| view.commit_of(&at.source, &at.commit));
+        let changed_at = commit.and_then(|commit| commit.status.timings.admitted_at).map(Timestamp);
+        return by_rule(rule, &object.value(), changed_at);
     }
     let read = |object: &Object| by_conventions(&object.value());
     let awaits_status =
@@ -125,11 +128,9 @@ fn rule<'a>(view: &'a View, object: &Object) -> Option<&'a HealthCheckExpr> {
         .find(|rule| rule.group_kind() == object.key().kind)
 }
 
-fn by_rule(rule: &HealthCheckExpr, object: &Value) -> Report {
-    // A rule has no transition time; the last write of the status is the latest that it can be.
-    let managers = object["metadata"]["managedFields"].as_array().into_iter().flatten();
-    let unavailable_since =
-        managers.filter_map(|entry| time(&entry["time"])).max().or_else(|| created_at(object));
+/// A rule has no transition time, so the grace period counts from the last change in Git.
+fn by_rule(rule: &HealthCheckExpr, object: &Value, changed_at: Option<Timestamp>) -> Report {
+    let unavailable_since = changed_at.or_else(|| created_at(object));
     Report::NotReady(match rule.evaluate(object) {
         _ if is_outdated(object, &object["status"]) => unobserved(),
         Ok(HealthVerdict::Current) => return Report::Ready,

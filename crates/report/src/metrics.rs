@@ -944,6 +944,13 @@ pub const METRICS: &[Metric] = &[
     ),
     of(Server, Gauge, "mainstay_raft_term", &[], "The current Raft term, in elections"),
     of(
+        State,
+        Gauge,
+        "mainstay_recovery_record_push_failed",
+        &[],
+        "Whether the recovery record of operators cannot be pushed to Git, 0 or 1",
+    ),
+    of(
         Agent,
         Counter,
         "mainstay_replication_divergences_total",

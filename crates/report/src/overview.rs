@@ -40,7 +40,8 @@ impl Overview {
     #[must_use]
     pub fn at(self, now: Timestamp) -> Self {
         let workloads = self.workloads.into_iter().map(|line| line.at(now)).collect();
-        Self { at: now.to_string(), status: self.status.at(now), workloads, ..self }
+        let others = self.others.into_iter().map(|line| line.at(now)).collect();
+        Self { at: now.to_string(), status: self.status.at(now), workloads, others, ..self }
     }
 }
 

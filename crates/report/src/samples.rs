@@ -159,6 +159,10 @@ fn commits(view: &View, now: Timestamp, out: &mut Vec<Sample>) {
         let ready = ready.is_some_and(|c| c.status == "True");
         out.push(Sample::new("mainstay_source_ready", &[&object.key().name], flag(ready)));
     }
+    let main = view.get::<GitSource>("", state::MAIN_SOURCE).into_iter();
+    let has_failed =
+        main.flat_map(|one| &one.status.conditions).any(|c| c.type_ == "RecoveryRecordPushed");
+    out.push(Sample::new("mainstay_recovery_record_push_failed", &[], flag(has_failed)));
 }
 
 /// The usual reasons for a rollback: reported as 0 before the first rollback, so that a rise is

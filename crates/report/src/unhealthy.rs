@@ -88,10 +88,12 @@ impl HealthLine {
     pub(super) fn at(mut self, now: Timestamp) -> Self {
         let since = self.unavailable_since.as_ref().and_then(|t| t.parse::<jiff::Timestamp>().ok());
         let end = since.map(|since| Timestamp(since.as_millisecond()).plus_seconds(GRACE_SECONDS));
-        if !self.faulty && self.state != health::WAITING && end.is_some_and(|end| end <= now) {
+        // The reason of a custom resource is its operator's.
+        let is_workload = kinds::workloads().iter().any(|workload| workload.kind == self.kind);
+        let is_waiting = is_workload && self.state == health::WAITING;
+        if !self.faulty && !is_waiting && end.is_some_and(|end| end <= now) {
             self.faulty = true;
-            // The reason of a custom resource is its operator's.
-            if kinds::workloads().iter().any(|workload| workload.kind == self.kind) {
+            if is_workload {
                 health::UNAVAILABLE.clone_into(&mut self.state);
             }
         }
@@ -125,7 +127,8 @@ pub(super) fn workloads(view: &View) -> Vec<&Object> {
 }
 
 /// The objects besides workloads whose health is reported: those of Git, all Services, Ingresses
-/// and CronJobs, the nodes, and the records that cannot be read.
+/// and CronJobs, the custom resources that are not a part of another, the nodes, and the records
+/// that cannot be read.
 pub(super) fn others(view: &View) -> Vec<&Object> {
     let kinds =
         [GroupKind::of::<Service>(), GroupKind::of::<Ingress>(), GroupKind::of::<CronJob>()];
@@ -135,7 +138,11 @@ pub(super) fn others(view: &View) -> Vec<&Object> {
     let helm =
         crate::releases::records(view).filter(|one| kinds::helm::record_problem(one).is_some());
     let unreadable = helm.chain(canary::unreadable::records(view)).map(Object::key);
-    let keys: BTreeSet<&Key> = all.chain(nodes).chain(owned).chain(unreadable).collect();
+    let custom = view.kinds().custom().flat_map(|info| view.of_kind(&info.group_kind(), None));
+    let custom =
+        custom.filter(|one| !one.controller().is_some_and(|owner| health::is_custom(&owner.kind)));
+    let keys: BTreeSet<&Key> =
+        all.chain(custom.map(Object::key)).chain(nodes).chain(owned).chain(unreadable).collect();
     keys.into_iter().filter_map(|key| view.object(key)).collect()
 }
 

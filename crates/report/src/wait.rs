@@ -261,14 +261,15 @@ fn unfinished(view: &View, name: &CommitName, only_own: bool) -> Option<(WaitOut
     let custom = view.origins_in(&name.source).filter(|(key, origin)| {
         health::is_custom(&key.kind) && (!only_own || origin.commit == name.id)
     });
-    let mut keys = restarting
+    let keys = restarting
         .filter_map(|path| Key::parse(path).ok())
         .chain(custom.map(|(key, _)| key.clone()));
-    keys.find_map(|key| {
+    let found = keys.filter_map(|key| {
         let shortfall = health::shortfall(view, view.object(&key)?)?;
         let outcome = if shortfall.failed { WaitOutcome::Failed } else { WaitOutcome::Pending };
         Some((outcome, format!("{key}: {}", shortfall.text)))
-    })
+    });
+    found.min_by_key(|(outcome, _)| *outcome != WaitOutcome::Failed)
 }
 
 /// The objects of a source that are not healthy, each with the state of one failing pod.

@@ -171,6 +171,14 @@ pub fn exists(view: &View, volume: &str) -> bool {
         || trash(view).any(|(_, trashed)| volume_of(&trashed.folder.id).name == volume)
 }
 
+/// Whether a node has a directory of a namespace for which this cluster has no volume.
+pub fn has_unclaimed(view: &View, namespace: &str) -> bool {
+    let names = view.list::<Node>(None).flat_map(|(_, node)| listed(node));
+    names
+        .filter_map(|name| name.parse::<VolumeDir>().ok())
+        .any(|one| one.namespace == namespace && view.object(&volume_of(&one.id)).is_none())
+}
+
 fn choice<'a>(view: &'a View, claim: &Key) -> Option<&'a str> {
     view.object(claim)?.annotation(EXISTING_DATA)
 }

@@ -2,12 +2,18 @@
 //! set in objects from Git.
 
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolume, PersistentVolumeClaim, Secret};
-use kinds::ownership::{self, Author, CREATED_BY, RuntimeFields, SplitWrite, WrittenFields};
+use kinds::{
+    Apply,
+    ownership::{self, Author, CREATED_BY, RuntimeFields, SplitWrite, WrittenFields},
+};
 use model::{Object, Seal};
 use serde_json::Value;
 use state::{Expect, Op, Part, View};
 
-use super::{ParsedRequest, commit, propose, propose::WriteResult, retry::ConflictRetries};
+use super::{
+    ParsedRequest, commit, propose, propose::WriteResult, retry::ConflictRetries,
+    write_path::WritePath,
+};
 use crate::{Api, Failure, patch::Schema};
 
 /// Names the controller in a new object, where that matters: it keeps a person's write from moving
@@ -24,7 +30,7 @@ pub(super) fn with_creator(ask: &ParsedRequest, object: Object) -> Result<Object
     parsed(&value)
 }
 
-/// An update of an object from Git, after admission.
+/// An update, after admission.
 pub(super) struct Update<'a> {
     pub(super) api: &'a Api,
     pub(super) ask: &'a ParsedRequest,
@@ -35,9 +41,32 @@ pub(super) struct Update<'a> {
 }
 
 impl Update<'_> {
+    /// The two parts of the update; `None` if it takes `path` as a whole.
+    pub(super) async fn divide(
+        &self,
+        path: WritePath,
+        is_controller: bool,
+        sent: Option<&WrittenFields>,
+    ) -> Option<SplitWrite> {
+        self.view.origin(self.live.key())?;
+        let is_create_only = || {
+            self.ask.resource.subresource.is_empty()
+                && kinds::order(self.live).apply != Apply::Always
+        };
+        match path {
+            WritePath::Git if is_controller => Some(self.split_for_controller().await),
+            WritePath::Git => sent.map(|sent| self.split(Author::Person { sent })),
+            // No commit changes the object, but a rebuild needs to know the controller's fields.
+            WritePath::Log if is_controller && is_create_only() => {
+                Some(self.split_for_controller().await).filter(|write| write.commit.is_none())
+            }
+            WritePath::Log => None,
+        }
+    }
+
     /// Divides a controller's update. The manifest is only read, from this server's mirror, when the
     /// controller changes an existing value, which may be a default.
-    pub(super) async fn split_for_controller(&self) -> SplitWrite {
+    async fn split_for_controller(&self) -> SplitWrite {
         let user = &self.ask.user.name;
         let write = self.split(Author::Controller { user, manifest: &WrittenFields::ALL });
         if write.commit.is_none() {
@@ -48,7 +77,7 @@ impl Update<'_> {
             .map_or(write, |manifest| self.split(Author::Controller { user, manifest: &manifest }))
     }
 
-    pub(super) fn split(&self, author: Author<'_>) -> SplitWrite {
+    fn split(&self, author: Author<'_>) -> SplitWrite {
         ownership::split(
             self.live,
             self.next,

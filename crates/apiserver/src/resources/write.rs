@@ -2,7 +2,7 @@
 
 use axum::{http::StatusCode, response::Response};
 use k8s_openapi::api::core::v1::Namespace;
-use kinds::{Admitted, FieldError, KindInfo, Reason, Strictness, ownership, ownership::Author};
+use kinds::{Admitted, FieldError, KindInfo, Reason, Strictness, ownership};
 use model::{Key, Object, Revision, Seal};
 use serde_json::Value;
 use state::{Expect, Op, Part, View};
@@ -576,15 +576,8 @@ async fn replace_once(
     if ops.is_empty() {
         return Ok((WriteResult { object: live.clone(), gone: false }, warnings));
     }
-    if path == write_path::WritePath::Git
-        && view.origin(key).is_some()
-        && (is_controller || sent.is_some())
-    {
-        let update = runtime_write::Update { api, ask, view, live, next: &next };
-        let write = match &sent {
-            Some(sent) if !is_controller => update.split(Author::Person { sent }),
-            _ => update.split_for_controller().await,
-        };
+    let update = runtime_write::Update { api, ask, view, live, next: &next };
+    if let Some(write) = update.divide(path, is_controller, sent.as_ref()).await {
         let mut written = update.perform(write, admission.charges, options.dry_run).await?;
         if options.dry_run {
             written.object = as_before(&written.object, Some(live));

@@ -70,8 +70,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
         }
         _ => None,
     };
-    let has_expired =
-        || expires_at <= inputs.now && !record.volumes.iter().any(|name| is_abandoned(view, name));
+    let has_expired = || expires_at <= inputs.now && !is_needed(view, record);
     let ops = ops.or_else(|| has_expired().then(|| vec![delete(secret)]));
     ReconcileResult {
         commands: Vec::from_iter(ops.map(Command::Write)),
@@ -104,6 +103,13 @@ fn is_used(view: &View, claim: &Key) -> bool {
         pod.spec.iter().flat_map(|spec| claims(object.key(), spec)).any(|one| one.key == *claim)
             && !is_going(view, object)
     })
+}
+
+/// Whether there is data that may be of no use without a record.
+fn is_needed(view: &View, record: &Record) -> bool {
+    let is_deleted = matches!(record.stage, Stage::Deleted(_));
+    record.volumes.iter().any(|name| is_abandoned(view, name))
+        || !is_deleted && claim_data::has_unclaimed(view, &record.object.key().namespace)
 }
 
 /// Whether a volume exists, or is in the trash, and no pod uses it.

@@ -77,7 +77,7 @@ impl SourceSync {
         let records = spawn_blocking(move || recovery::export(&view)).await?;
         let is_current = match pushed.take() {
             Some((known, _)) => known == records,
-            None => records.is_empty() && self.mirror.known_tip(RECOVERY_BRANCH)?.is_none(),
+            None => records.is_empty() && self.mirror.known_tip(&self.recovery_branch())?.is_none(),
         };
         *pushed = Some((if is_current { records } else { self.push_records().await? }, revision));
         Ok(if is_current { CHECK_EVERY } else { PUSH_EVERY })
@@ -90,6 +90,7 @@ impl SourceSync {
         let tip = self.restore_recovery_record().await?;
         let (view, mirror, keyring) =
             (self.store.view(), self.mirror.clone(), self.keyring.clone());
+        let branch = self.recovery_branch();
         let push = move || {
             let records = recovery::export(&view);
             let json =
@@ -107,7 +108,7 @@ impl SourceSync {
                 ..Message::default()
             };
             match mirror.overwrite(
-                RECOVERY_BRANCH,
+                &branch,
                 tip.as_ref(),
                 file,
                 &message.skipping_ci(),
@@ -116,7 +117,7 @@ impl SourceSync {
             )? {
                 true => Ok(records),
                 false => Err(Error::RecoveryRecord(format!(
-                    "the remote did not replace {RECOVERY_BRANCH}: allow force pushes to it"
+                    "the remote did not replace {branch}: allow force pushes to it"
                 ))),
             }
         };
@@ -128,8 +129,9 @@ impl SourceSync {
     pub(crate) async fn restore_recovery_record(&self) -> Result<Option<CommitId>, Error> {
         let (mirror, keyring, view) =
             (self.mirror.clone(), self.keyring.clone(), self.store.view());
+        let branch = self.recovery_branch();
         let fetch = move || {
-            let Some(tip) = mirror.branch(RECOVERY_BRANCH, TIMEOUT)? else { return Ok(None) };
+            let Some(tip) = mirror.branch(&branch, TIMEOUT)? else { return Ok(None) };
             let reader = mirror.reader()?;
             if recovery::imported_from(&view) == Some(tip.as_str())
                 || reader.commit(&tip)?.trailer("Cluster") == Some(&cluster_id(&view))
@@ -140,7 +142,9 @@ impl SourceSync {
                 .read_path(&tip, FILE)?
                 .and_then(|file| keyring.open_record(RECOVERY_BRANCH, &file));
             let records = json.and_then(|json| serde_json::from_slice::<Vec<Record>>(&json).ok());
-            records.map(|records| Some((tip, Some(records)))).ok_or(Error::UnreadableRecoveryRecord)
+            records
+                .map(|records| Some((tip, Some(records))))
+                .ok_or(Error::UnreadableRecoveryRecord(branch))
         };
         let Some((tip, records)) = spawn_blocking(fetch).await?? else { return Ok(None) };
         if let Some(records) = records {
@@ -148,6 +152,19 @@ impl SourceSync {
         }
         Ok(Some(tip))
     }
+
+    fn recovery_branch(&self) -> String {
+        branch_name(self.spec.reference.branch.as_deref(), &self.spec.path)
+    }
+}
+
+/// Clusters that sync different branches or directories of a repository have separate records.
+fn branch_name(branch: Option<&str>, path: &str) -> String {
+    let branch = branch.filter(|name| !matches!(*name, "main" | "master")).unwrap_or_default();
+    let parts = [branch, path.trim_matches(['/', '.'])].into_iter().filter(|part| !part.is_empty());
+    let parts =
+        parts.map(|part| part.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"));
+    parts.fold(RECOVERY_BRANCH.to_owned(), |name, part| format!("{name}-{part}"))
 }
 
 fn cluster_id(view: &View) -> String {
@@ -162,4 +179,19 @@ fn may_have_changed(view: &View, since: Revision) -> bool {
                 || one.key.is::<kinds::Commit>()
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::branch_name;
+
+    #[test]
+    fn branch_name_is_stable_and_differs_between_environments() {
+        assert_eq!(branch_name(None, ""), "mainstay/recovery");
+        assert_eq!(branch_name(Some("main"), "./"), "mainstay/recovery");
+        assert_eq!(
+            branch_name(Some("staging"), "clusters/eu/"),
+            "mainstay/recovery-staging-clusters_eu"
+        );
+    }
 }
