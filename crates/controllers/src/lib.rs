@@ -55,6 +55,7 @@ pub const CONTROLLERS: &[Controller] = &[
     cluster::lease::CONTROLLER,
     cluster::roster::CONTROLLER,
     cluster::eviction::CONTROLLER,
+    cluster::stale_clients::CONTROLLER,
     workloads::release::CONTROLLER,
     workloads::deployment::CONTROLLER,
     workloads::replica_set::CONTROLLER,

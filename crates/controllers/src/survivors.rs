@@ -35,7 +35,7 @@ use model::{
 use serde_json::Value;
 use state::{Command, Keep, MAIN_SOURCE, View};
 
-use super::cluster::roster;
+use super::cluster::{roster, stale_clients};
 
 /// The annotation of a node that was ready in the previous cluster: the time until which the
 /// cluster waits for it (RFC 3339).
@@ -135,7 +135,12 @@ fn is_on(view: &View, node: &NodeName, survivor: &Survivor) -> bool {
 }
 
 /// Replaces a pod by a survivor, and records an event.
-pub(super) fn keep(pod: &Object, node: &NodeName, survivor: &Survivor) -> Vec<Command> {
+pub(super) fn keep(
+    view: &View,
+    pod: &Object,
+    node: &NodeName,
+    survivor: &Survivor,
+) -> Vec<Command> {
     let keep = Keep {
         pod: pod.key().clone(),
         uid: pod.uid().to_owned(),
@@ -147,7 +152,8 @@ pub(super) fn keep(pod: &Object, node: &NodeName, survivor: &Survivor) -> Vec<Co
     let mut batch = Batch::default();
     let message = format!("Adopted from the previous cluster; still running on {node}");
     batch.event(&survivor.pod, NAME, "Kept", message);
-    let mut commands = vec![Command::Keep(Box::new(keep))];
+    let mut commands = stale_clients::mark(view, pod, &survivor.pod);
+    commands.push(Command::Keep(Box::new(keep)));
     commands.extend(batch.into_commands());
     commands
 }

@@ -20,7 +20,7 @@ use state::{Change, Command, Head, OutboxItem, View};
 use crate::{
     blocked, canaries, commit_conditions, commit_timings, failure,
     failure::{PROBLEMS_MAX, RevertOutcome},
-    health::{health_summary, is_current},
+    health::{health_summary, is_current, unconfirmed},
     key_of, restart, rollout, rollout_status,
     rollout_status::{Unready, with_more},
     stopped, unpushed,
@@ -124,11 +124,13 @@ fn plan_source(
     }
     let mut health = health_summary(view, source);
     let mut wake_at = Vec::new();
-    for (waiting, until) in judged
-        .get(&running.id)
-        .into_iter()
-        .flat_map(|status| restart::awaiting_reloader(view, status, inputs))
-    {
+    let new_head = judged.get(&running.id).filter(|status| status.timings.healthy_at.is_none());
+    let settling = new_head.into_iter().flat_map(|status| {
+        restart::awaiting_reloader(view, status, inputs)
+            .into_iter()
+            .chain(unconfirmed(view, source, inputs))
+    });
+    for (waiting, until) in settling {
         health.waiting.push(waiting);
         wake_at.push(until);
     }

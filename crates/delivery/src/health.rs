@@ -2,7 +2,7 @@
 //! workload; this module adds commit-specific information: files, hooks, and objects that are in
 //! the commit but missing from the cluster.
 
-use controller_core::{pods, revisions, revisions::REVISION};
+use controller_core::{Inputs, pods, revisions, revisions::REVISION};
 use health::Shortfall;
 pub(crate) use health::{has_pods, newest_pods};
 use k8s_openapi::api::{
@@ -107,6 +107,40 @@ pub(crate) fn health_summary(view: &View, source: &str) -> HealthSummary {
         });
     }
     summary
+}
+
+/// The custom resources that have just changed, and whose good status may be about their previous
+/// version, each with the time until which its operator can object.
+pub(crate) fn unconfirmed(
+    view: &View,
+    source: &str,
+    inputs: &Inputs<'_>,
+) -> Vec<(Waiting, Timestamp)> {
+    const REACTION_SECONDS: i64 = 10;
+    let waiting = |(key, origin): (&Key, &Origin)| {
+        let changed_at = view.commit_of(source, &origin.commit)?.status.timings.admitted_at?;
+        let until = inputs.after_leader(Timestamp(changed_at), REACTION_SECONDS);
+        let object =
+            view.object(key).filter(|one| inputs.now < until && one.meta().generation > Some(1))?;
+        let own = Some(health::of(view, object))
+            .filter(|own| own.settled && !health::reports_generation(object))?;
+        let problem = Problem {
+            message: format!("{key}: waiting for its controller to react to the change"),
+            ..Problem::default()
+        };
+        let waiting = Waiting {
+            key: key.clone(),
+            failed: false,
+            reason: health::WAITING.to_owned(),
+            away_since: None,
+            problem,
+        };
+        (own.reason != health::NOT_REPORTED).then_some((waiting, until))
+    };
+    custom_resources(view)
+        .filter(|(_, origin)| origin.source == source)
+        .filter_map(waiting)
+        .collect()
 }
 
 /// The custom resources that come from Git.

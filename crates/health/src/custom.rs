@@ -187,6 +187,14 @@ fn by_conventions(object: &Value) -> Report {
     )
 }
 
+/// Whether a custom resource says which generation its status is about.
+pub fn reports_generation(object: &Object) -> bool {
+    let status = &object.value()["status"];
+    let ready =
+        status["conditions"].as_array().into_iter().flatten().filter(|one| one["type"] == "Ready");
+    ready.chain([status]).any(|one| one["observedGeneration"].as_i64() > Some(0))
+}
+
 /// Whether a status or a condition is about an earlier generation.
 fn is_outdated(object: &Value, report: &Value) -> bool {
     let observed = report["observedGeneration"].as_i64().filter(|generation| *generation != 0);

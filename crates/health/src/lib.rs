@@ -31,7 +31,7 @@ use model::Object;
 use state::View;
 
 pub use cause::{Cause, NODE_NOT_READY, cause};
-pub use custom::{NOT_REPORTED, is_custom, owned_workloads};
+pub use custom::{NOT_REPORTED, is_custom, owned_workloads, reports_generation};
 pub use ingress_access::{ACCESS_DENIED, access_fault};
 pub use job::failed_runs;
 pub use network::{backends, ready_addresses, ready_endpoints};

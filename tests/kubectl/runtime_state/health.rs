@@ -66,6 +66,17 @@ fn cel_rules_and_owned_pods_count() {
     cluster.report(json!({ "phase": "Up" }));
     cluster.becomes("Healthy");
 
+    // Without an observedGeneration, the status of the previous version does not count at once.
+    cluster.push("db.yaml", &format!("{STORE}  image: next\n"));
+    cluster.becomes("Healthy");
+    let time = |name: &str| {
+        cluster
+            .get(&format!("commit {}", cluster.tip()), &format!(".status.timings.{name}"))
+            .parse::<f64>()
+            .unwrap()
+    };
+    assert!(time("healthyAt") - time("admittedAt") >= 10_000.0);
+
     cluster.operator_creates(
         "Pod",
         json!({ "spec": { "containers": [{ "name": "db", "image": "db:1" }] } }),

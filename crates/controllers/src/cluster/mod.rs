@@ -14,6 +14,7 @@ pub mod roster;
 pub mod rotation;
 pub mod server_node;
 pub mod signing;
+pub(crate) mod stale_clients;
 pub mod token;
 
 pub(super) mod aggregation;

@@ -119,7 +119,7 @@ pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -
     for &(object, pod) in &waiting {
         if let Some((node, survivor)) = offers.take(object) {
             cluster.assume(object, node);
-            plan.commands.extend(survivors::keep(object, node, survivor));
+            plan.commands.extend(survivors::keep(view, object, node, survivor));
             continue;
         }
         if let Some(why) = order::hold(view, object) {

@@ -113,6 +113,34 @@ fn surviving_pods_are_adopted_in_place_of_pending_pods() {
     assert_eq!(late.messages("Kept"), Vec::<String>::new());
 }
 
+#[test]
+fn adopted_pods_that_use_the_api_are_replaced_one_at_a_time() {
+    let binding = json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": { "name": "web" },
+        "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view" },
+        "subjects": [{ "kind": "ServiceAccount", "name": "default", "namespace": web(2, "x")["metadata"]["namespace"] }],
+    });
+    let old = old(vec![web(2, "x"), binding.clone()]);
+    let mut world = nodes(World::new());
+    for node in ["a", "b"] {
+        let mut survivors = running(&old, node);
+        for Survivor { pod, .. } in &mut survivors {
+            let mut value = pod.value();
+            value["metadata"]["creationTimestamp"] = "1969-01-01T00:00:00Z".into();
+            *pod = Object::from_value(&value).unwrap();
+        }
+        bring(&mut world, node, survivors);
+    }
+    world.commit('a', vec![web(2, "x"), binding], None);
+    world.settle();
+    assert_eq!(["Kept", "StaleAPIClient"].map(|reason| world.messages(reason).len()), [2, 1]);
+    ["a", "b"].into_iter().for_each(|node| bring(&mut world, node, Vec::new()));
+    world.roll();
+    world.work_queue = WorkQueue::default();
+    world.settle();
+    assert_eq!(world.messages("StaleAPIClient").len(), 2);
+}
+
 /// Checks how many survivors on node `a` are kept, and the reason for the others.
 fn check(now: Vec<Value>, change: impl Fn(&mut Survivor), kept: usize, why: &str) {
     let old = old(vec![web(4, "x"), alone()]);
