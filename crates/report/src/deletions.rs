@@ -52,6 +52,19 @@ pub(super) fn pending(view: &View, includes: impl Fn(&Object) -> bool) -> Vec<Pe
     view.objects().filter(|object| includes(object)).filter_map(PendingDeletion::of).collect()
 }
 
+/// The pending deletions of the objects that a source has removed, each as a sentence.
+pub(super) fn of_source(view: &View, source: &str) -> Vec<String> {
+    // `file:line`, or `source:file:line`
+    let was_own = |location: &str| match location.split(':').collect::<Vec<_>>()[..] {
+        [other, _, _] => other == source,
+        _ => source == state::MAIN_SOURCE,
+    };
+    let removed = pending(view, |one| {
+        one.is_terminating() && one.annotation("mainstay.io/source").is_some_and(was_own)
+    });
+    removed.iter().take(crate::wait::LINES_MAX).map(PendingDeletion::sentence).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

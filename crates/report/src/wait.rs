@@ -51,6 +51,9 @@ pub struct WaitReport {
     /// The objects that are not healthy yet, a line for each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<String>,
+    /// For a healthy commit: the removed objects that still wait for their finalizers, a line for each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deletions: Vec<String>,
 }
 
 /// The state of a wait for `commit`. `carrier` is the later commit with which it was applied, if it
@@ -103,6 +106,9 @@ pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -
     }
     if report.outcome != WaitOutcome::Healthy && head.is_some() {
         report.waiting = unsettled(view, &commit.source);
+    }
+    if report.outcome == WaitOutcome::Healthy {
+        report.deletions = crate::deletions::of_source(view, &commit.source);
     }
     report.commit = commit.id.to_string();
     report

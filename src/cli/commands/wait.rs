@@ -58,6 +58,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     drop(progress);
     let report = report?;
     output::print(command.common.output, &report, text::wait)?;
+    report.deletions.iter().for_each(|line| output::say(line));
     match report.outcome {
         WaitOutcome::Healthy => Ok(()),
         WaitOutcome::Failed => Err(Error::no(text::why_not(&report))),

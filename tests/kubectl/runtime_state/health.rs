@@ -56,6 +56,20 @@ fn conditions_decide_the_commit_and_its_waves_but_start_no_revert() {
 }
 
 #[test]
+fn wait_names_a_removed_resource_that_waits_for_its_operator() {
+    let Some(cluster) = Cluster::up() else { return };
+    cluster.push("db.yaml", STORE);
+    cluster
+        .operator_patches("store db", json!({ "metadata": { "finalizers": ["example.org/drop"] } }))
+        .unwrap();
+    cluster.kubectl("delete store db --wait=false").unwrap();
+    assert_has(
+        &cluster.mainstay(&format!("wait --commit {}", cluster.tip())),
+        "waiting for finalizer example.org/drop",
+    );
+}
+
+#[test]
 fn cel_rules_and_owned_pods_count() {
     let rule = "{apiVersion: example.org/v1, kind: Store, current: status.phase == 'Up', failed: status.phase == 'Lost'}";
     let Some(cluster) = Cluster::up_with(&format!(", healthCheckExprs: [{rule}]")) else { return };

@@ -88,6 +88,8 @@ fn rebuild_restores_what_the_operator_generated_or_waits_for_the_key() {
     let Some(old) = Cluster::with_database() else { return };
     let private = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "private", "labels": { "mainstay.io/recovery-record": "false" } } });
     old.operator("create -f -", &private.to_string()).unwrap();
+    old.kubectl("create deployment web --image=web:1 --replicas=0").unwrap();
+    old.operator("set env deployment/web STAKATER_WEB_CONFIGMAP=hash", "").unwrap();
     old.operator_patches("secret webhook", json!({ "stringData": { "crt": "issued" } })).unwrap();
     old.world.until("the record is pushed", || old.pushed_record().contains("webhook"));
     assert!(!old.pushed_record().contains("private"));
@@ -96,6 +98,7 @@ fn rebuild_restores_what_the_operator_generated_or_waits_for_the_key() {
     let rebuilt = old.rebuild(&old.key()).with_operator();
     rebuilt.assert_has_data();
     assert_eq!(rebuilt.secret("webhook", "crt"), "issued");
+    assert_eq!(rebuilt.get("deployment web", "..env[0].value"), "hash");
 
     let locked = old.rebuild(&mainstay::sops::generate("now").0);
     locked.world.until("status asks for the key", || {

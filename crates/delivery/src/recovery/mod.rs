@@ -12,7 +12,10 @@ mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolume, PersistentVolumeClaim, Secret};
+use k8s_openapi::api::core::v1::{
+    ConfigMap, Namespace, PersistentVolume, PersistentVolumeClaim, Secret,
+};
+use kinds::{Commit, ownership::has_annotations};
 use model::{CommitId, GroupKind, Key, Object};
 use serde_json::json;
 use state::{Command, Expect, Op, Part, View};
@@ -26,18 +29,30 @@ pub(crate) use restore::{add_runtime_fields, has_data};
 /// The name of the ConfigMap for [`imported_from`].
 const IMPORTED: &str = "mainstay-recovery";
 
-/// Whether objects with this key are recorded.
-pub fn is_recorded_kind(key: &Key) -> bool {
+/// Whether generated objects with this key are recorded as a whole.
+fn holds_data(key: &Key) -> bool {
     key.is::<Secret>() || key.is::<PersistentVolumeClaim>() || key.is::<PersistentVolume>()
 }
 
+/// Whether a change of an object can change the result of [`export`].
+pub fn affects_export(object: &Object) -> bool {
+    let key = object.key();
+    holds_data(key)
+        || key.is::<Namespace>()
+        || key.is::<Commit>()
+        || kinds::is_workload(key) && has_annotations(object)
+}
+
+/// The objects that may have a record. Without its restart markers, a workload would have another
+/// pod template, and a rebuilt cluster would not adopt its pods.
 fn recorded_kinds(view: &View) -> impl Iterator<Item = &Object> {
     let kinds = [
         GroupKind::of::<Secret>(),
         GroupKind::of::<PersistentVolumeClaim>(),
         GroupKind::of::<PersistentVolume>(),
     ];
-    kinds.into_iter().flat_map(|kind| view.of_kind(&kind, None))
+    let workloads = crate::order::workloads(view).filter_map(|key| view.object(key));
+    kinds.into_iter().flat_map(|kind| view.of_kind(&kind, None)).chain(workloads)
 }
 
 /// The records that a rebuilt cluster needs: those of the live objects, and the stored ones.

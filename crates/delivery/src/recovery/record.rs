@@ -102,7 +102,7 @@ impl Record {
             let data = secret.value().as_object_mut()?.remove_entry("data");
             content.get_mut("object")?.as_object_mut()?.extend(data);
             let record: Self = serde_json::from_str(&content.to_string()).ok()?;
-            super::is_recorded_kind(record.object.key()).then_some(record)
+            (record.is_partial || super::holds_data(record.object.key())).then_some(record)
         };
         secret.gist(parse)?.as_ref()
     }
@@ -138,7 +138,12 @@ fn generated(live: &Object) -> Option<Value> {
 fn runtime_part(live: &Object) -> Option<Value> {
     let (key, fields) = (live.key(), Some(RuntimeFields::of(live)).filter(|one| !one.is_empty())?);
     let metadata = json!({ "name": key.name, "namespace": key.namespace });
-    let mut value = json!({ "apiVersion": "v1", "kind": key.kind.kind, "metadata": metadata });
+    let mut value =
+        json!({ "apiVersion": live.api_version(), "kind": key.kind.kind, "metadata": metadata });
+    // A marker needs the container around it.
+    if let Some(template) = live.value().pointer_mut("/spec/template") {
+        value["spec"]["template"] = template.take();
+    }
     fields.copy(&live.value(), &mut value);
     fields.annotate(&mut value);
     Some(value)

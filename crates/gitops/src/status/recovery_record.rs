@@ -5,7 +5,6 @@ use std::{sync::Arc, time::Duration};
 
 use delivery::{recovery, recovery::Record, status_push};
 use git::{Message, RECOVERY_BRANCH};
-use k8s_openapi::api::core::v1::Namespace;
 use model::{CommitId, Revision};
 use state::View;
 use tokio::task::spawn_blocking;
@@ -173,11 +172,7 @@ fn cluster_id(view: &View) -> String {
 
 fn may_have_changed(view: &View, since: Revision) -> bool {
     view.changes_since(since).is_none_or(|mut changes| {
-        changes.any(|one| {
-            recovery::is_recorded_kind(&one.key)
-                || one.key.is::<Namespace>()
-                || one.key.is::<kinds::Commit>()
-        })
+        changes.any(|one| one.old.iter().chain(&one.new).any(recovery::affects_export))
     })
 }
 
