@@ -169,7 +169,6 @@ pub fn candidate(
         readable(desired)
             .or_else(|| ingress_class::unknown(view, manifests, desired))
             .or_else(|| crate::network_plugin::unneeded(desired))
-            .or_else(|| runtime_fields::unknown_write_mode(desired))
     }));
     if problems.is_empty() {
         problems.extend(commit_policy::broken_rules(view, &kinds, &wanted, |d| differs(view, d)));

@@ -1,10 +1,9 @@
 //! Adds what controllers have set to the objects of a commit, so that plans, policies, webhooks and
 //! rollouts see each object as it will be stored.
 
-use k8s_openapi::api::core::v1::ServiceAccount;
 use kinds::{
     Kinds, Strictness,
-    ownership::{self, AccountWrites, RuntimeFields, WRITES, WrittenFields},
+    ownership::{self, RuntimeFields, WrittenFields},
 };
 use model::{Object, Problem};
 use render::Manifests;
@@ -55,17 +54,6 @@ fn conflict(kinds: &Kinds, desired: &DesiredObject) -> Option<Problem> {
         "{} is invalid together with what controllers have set ({fields}): {error}; set the field in the \
          manifest, or remove it with `kubectl edit`",
         desired.object.key()
-    );
-    Some(at_origin(desired, message))
-}
-
-/// The warning about a ServiceAccount whose annotation selects nothing.
-pub(crate) fn unknown_write_mode(desired: &DesiredObject) -> Option<Problem> {
-    let account = Some(&desired.object).filter(|one| one.key().is::<ServiceAccount>())?;
-    let value = AccountWrites::of(account)?.err()?;
-    let message = format!(
-        "{WRITES} of {} must be runtime or commit, not {value}; its writes are commits",
-        account.key()
     );
     Some(at_origin(desired, message))
 }

@@ -142,8 +142,12 @@ pub fn reference(reference: &GitReference) -> Result<Reference, String> {
     match (&reference.branch, &reference.tag, &reference.commit) {
         (None, None, None) => Ok(Reference::Branch("main".to_owned())),
         (Some(branch), None, None) if branch == OWN_BRANCH => Ok(Reference::Own),
-        (Some(branch), None, None) => Ok(Reference::Branch(branch.clone())),
-        (None, Some(tag), None) => Ok(Reference::Tag(tag.clone())),
+        (Some(branch), None, None) => {
+            Ok(Reference::Branch(branch.trim_start_matches("refs/heads/").to_owned()))
+        }
+        (None, Some(tag), None) => {
+            Ok(Reference::Tag(tag.trim_start_matches("refs/tags/").to_owned()))
+        }
         (None, None, Some(commit)) => CommitId::parse(commit)
             .map(Reference::Commit)
             .ok_or_else(|| format!("source.reference.commit: {commit:?} is not a full commit ID")),

@@ -567,6 +567,9 @@ fn admit(
     // The defaults of a custom kind are in its definition: they are written by an author, too.
     let is_built_in = info.is_some() && !is_custom;
     let written = is_built_in.then(|| manifest_hash(&value));
+    for (field, message) in crate::own_keys::warnings(&value) {
+        push(object_position, &mut result.warnings, || object_position.problem(&field, message));
+    }
     let written_fields = WrittenFields::of(&value);
     match kinds.admit(value, Strictness::Strict) {
         Ok(admitted) => {

@@ -19,6 +19,7 @@ pub mod helm;
 mod ignore;
 mod kustomize;
 mod manifests;
+mod own_keys;
 mod prune;
 mod quotes;
 mod renderer;

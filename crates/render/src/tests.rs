@@ -799,3 +799,13 @@ fn hooks_with_a_generated_name_get_stable_and_distinct_names() {
     "#]],
     );
 }
+
+#[test]
+fn word_that_overflows_a_number_is_a_string() {
+    let documents =
+        yaml::read("größe: 1\nä: {tag: 12e4567, other: [1e3, 9e99999]}\n".as_bytes()).ok().unwrap();
+    assert_eq!(
+        documents[0].value["ä"],
+        serde_json::json!({ "tag": "12e4567", "other": [1000.0, "9e99999"] })
+    );
+}

@@ -128,6 +128,21 @@ fn read_with(bytes: &[u8], options: Options) -> Result<Vec<Document>, Fault> {
     Ok(documents.into_iter().map(document).filter(|d| !d.value.is_null()).collect())
 }
 
+/// The text with quotes around a word such as `12e4567`, if that is the error. It is too large for a
+/// number, so kubectl and Helm read it as a string.
+fn quoted_overflow(text: &str, error: &serde_saphyr::Error) -> Option<String> {
+    let is_overflow = matches!(error.without_snippet(), serde_saphyr::Error::NonFiniteFloat { .. });
+    let at = error.location().filter(|_| is_overflow)?;
+    let line_start: usize =
+        text.split_inclusive('\n').take((at.line() as usize).checked_sub(1)?).map(str::len).sum();
+    let (column, _) =
+        text[line_start..].char_indices().nth((at.column() as usize).checked_sub(1)?)?;
+    let (before, rest) = text.split_at(line_start + column);
+    let (word, after) =
+        rest.split_at(rest.find(|c: char| !c.is_ascii_hexdigit()).unwrap_or(rest.len()));
+    word.parse::<f64>().is_ok_and(f64::is_infinite).then(|| format!("{before}'{word}'{after}"))
+}
+
 /// Parses every document of a file as a `T`.
 fn parsed<T: DeserializeOwned>(bytes: &[u8], options: &Options) -> Result<Vec<T>, Fault> {
     let mut text = text(bytes)?;
@@ -138,7 +153,11 @@ fn parsed<T: DeserializeOwned>(bytes: &[u8], options: &Options) -> Result<Vec<T>
         };
         let is_narrow =
             error.without_snippet().to_string().contains("indentation in multiline quoted");
-        match is_narrow.then(|| quotes::moved_right(&text)).flatten() {
+        match is_narrow
+            .then(|| quotes::moved_right(&text))
+            .flatten()
+            .or_else(|| quoted_overflow(&text, &error))
+        {
             Some(moved) => text = Cow::Owned(moved),
             None => return Err(faults::fault(&text, &error)),
         }

@@ -19,7 +19,8 @@ impl<'a> Merged<'a> {
     fn read(paths: &'a [PathBuf]) -> Result<Self, Error> {
         let read = |path: &'a PathBuf| {
             let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
-            let text = std::fs::read_to_string(path).map_err(|e| wrong(e.to_string()))?;
+            let bytes = std::fs::read(path).map_err(|e| wrong(e.to_string()))?;
+            let text = crate::model::text::decode(&bytes).map_err(|e| wrong(e.to_string()))?;
             Ok((path.as_path(), serde_yaml::from_str(&text).map_err(|e| wrong(e.to_string()))?))
         };
         let present = paths.iter().filter(|path| paths.len() == 1 || path.exists());

@@ -150,7 +150,8 @@ fn vet_file(path: &Path, options: &VetOptions) -> Result<VetReport, Error> {
     let (alone, bytes) = (tempfile::tempdir().map_err(wrong)?, std::fs::read(path).map_err(wrong)?);
     std::fs::write(alone.path().join(path.file_name().unwrap_or_default()), &bytes)
         .map_err(wrong)?;
-    let documents = serde_yaml::Deserializer::from_slice(&bytes);
+    let text = crate::model::text::decode(&bytes).unwrap_or_default();
+    let documents = serde_yaml::Deserializer::from_str(&text);
     let documents = documents.map_while(|one| serde_json::Value::deserialize(one).ok());
     let named = documents.filter_map(|one| Some(one["metadata"]["namespace"].as_str()?.to_owned()));
     let is_builtin = |name: &String| name == "default" || name.starts_with("kube-");

@@ -34,12 +34,6 @@ pub(crate) fn validate(view: &View, candidate: &mut Candidate) {
         annotation_problems(view, object)
             .into_iter()
             .for_each(|(name, why)| add(format!("metadata.annotations[{name}]"), why));
-        candidate.warnings.extend(misspelled(object).map(|name| Problem {
-            file: origin.file.clone(),
-            line: origin.line,
-            message: format!("the annotation {name} has no effect: did you mean {STEPS}?"),
-            ..Problem::default()
-        }));
         let key = object.key();
         if candidate.canary.plan.is_some()
             && kinds::is_workload(key)
@@ -58,15 +52,6 @@ pub(crate) fn validate(view: &View, candidate: &mut Candidate) {
     }
     candidate.problems.extend(problems);
     candidate.held.take_if(|_| !candidate.problems.is_empty());
-}
-
-fn misspelled(object: &Object) -> Option<&String> {
-    let all = (object.key().is::<Deployment>() && object.is_annotated())
-        .then(|| object.meta().annotations.as_ref())??;
-    all.keys().find(|name| {
-        *name != STEPS
-            && ["mainstay.io/can", "mainstay.io/blue"].iter().any(|start| name.starts_with(start))
-    })
 }
 
 fn annotation_problems<'a>(view: &View, object: &'a Object) -> Vec<(&'a str, String)> {
