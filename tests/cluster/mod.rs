@@ -8,6 +8,7 @@ mod client;
 mod drill;
 mod fencing;
 mod gateway;
+mod host_faults;
 mod ingress;
 mod input;
 mod joining;

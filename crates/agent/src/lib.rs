@@ -19,6 +19,7 @@ mod failpoint;
 mod fencing;
 mod filesystem;
 mod health;
+pub mod host_checks;
 mod main_loop;
 pub mod network;
 mod options;

@@ -232,6 +232,7 @@ impl Agent {
             manager: NodeManager::new(config, clock::now()),
             executor,
             cache,
+            host_checks: crate::host_checks::start(&options, &docker),
             docker,
             static_pods: options.static_pods.map(|dir| StaticPodFiles::new(dir, options.node)),
             observations,

@@ -64,6 +64,21 @@ pub async fn own_address(config: &AgentConfig) -> IpAddr {
     }
 }
 
+/// Waits until the host has lost a detected address and has another one, as after a new DHCP lease.
+pub async fn moved_address(config: &AgentConfig, address: IpAddr) -> IpAddr {
+    loop {
+        tokio::time::sleep(NETWORK_RETRY).await;
+        if config.address.is_none()
+            && !agent::host_checks::has_address(address)
+            && let Some(new) = address::toward_servers(&config.servers).await
+            && new != address
+            && !new.is_loopback()
+        {
+            return new;
+        }
+    }
+}
+
 /// The options of the agent in `dir`, on a node with this address.
 pub fn options(dir: &Path, config: &AgentConfig, address: IpAddr) -> Result<agent::Options, Error> {
     let node = node_name(config)?;

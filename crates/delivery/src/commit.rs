@@ -13,6 +13,7 @@ use k8s_openapi::api::{
 };
 use kinds::{
     Commit, CommitState, CommitStatus, GitSource, RevertState, RolloutState, UnpushedCommits,
+    node_fault::casts_doubt_on_pods,
 };
 use model::{CommitId, CommitName, GroupKind, Key, Object, Timestamp};
 use state::{Change, Command, Head, OutboxItem, View};
@@ -20,7 +21,7 @@ use state::{Change, Command, Head, OutboxItem, View};
 use crate::{
     blocked, canaries, commit_conditions, commit_timings, failure,
     failure::{PROBLEMS_MAX, RevertOutcome},
-    health::{health_summary, is_current, unconfirmed},
+    health::{NODE_FAULT, health_summary, is_current, unconfirmed},
     key_of, restart, rollout, rollout_status,
     rollout_status::{Unready, with_more},
     stopped, unpushed,
@@ -65,7 +66,11 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if change.key.is::<GitSource>() && change.new.is_none() {
         return keys_of(view, &change.key.name);
     }
-    let silent = change.key.is::<Event>() || change.key.is::<Lease>() || change.key.is::<Node>();
+    let [old, new] =
+        [&change.old, &change.new].map(|node| casts_doubt_on_pods(node.as_ref()?.view()?));
+    let silent = change.key.is::<Event>()
+        || change.key.is::<Lease>()
+        || change.key.is::<Node>() && old == new;
     let keys = view.heads().filter(|_| !silent).map(|(source, head)| head_key(source, head));
     keys.filter(|key| view.object(key).is_some()).collect()
 }
@@ -135,7 +140,8 @@ fn plan_source(
         wake_at.push(until);
     }
     let unready = health.waiting.into_iter().map(|waiting| {
-        let membership = has_rollouts.then(|| rollout::membership(view, source, &waiting.key));
+        let membership = (has_rollouts && waiting.reason != NODE_FAULT)
+            .then(|| rollout::membership(view, source, &waiting.key));
         Unready { membership: membership.flatten(), by_restart: None, waiting }
     });
     let mut unfinished: Vec<Unready> = unready.collect();
@@ -394,13 +400,13 @@ fn update_health(
     }
     if !was_healthy {
         (status.state, status.reason) = (CommitState::Progressing, "Progressing".to_owned());
-        let ready = count - unready.len();
+        let ready = count.saturating_sub(unready.len());
         status.message =
             format!("{ready} of {count} workloads are ready; {}", cause.problem.message);
     } else {
         // The state is kept for a while, but the count must be accurate.
         let unavailable = unready.iter().filter(|u| u.waiting.away_since.is_some()).count();
-        status.message = ready_message(count - unavailable, count);
+        status.message = ready_message(count.saturating_sub(unavailable), count);
     }
     settled().filter_map(|waiting| waiting.away_since).map(down_at).chain(deadline).min()
 }

@@ -2,15 +2,17 @@
 //! workload; this module adds commit-specific information: files, hooks, and objects that are in
 //! the commit but missing from the cluster.
 
+use std::collections::BTreeSet;
+
 use controller_core::{Inputs, pods, revisions, revisions::REVISION};
 use health::Shortfall;
 pub(crate) use health::{has_pods, newest_pods};
 use k8s_openapi::api::{
     apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
-    core::v1::Pod,
+    core::v1::{Node, Pod},
 };
-use kinds::{HookPhase, order};
-use model::{Key, Object, Problem, Timestamp};
+use kinds::{HookPhase, node_fault::casts_doubt_on_pods, order};
+use model::{Key, NodeName, Object, Problem, Timestamp};
 use state::{Ending, Origin, View};
 
 /// The pods of a workload's newest version.
@@ -106,7 +108,40 @@ pub(crate) fn health_summary(view: &View, source: &str) -> HealthSummary {
             problem: Problem { file, line, message, ..Problem::default() },
         });
     }
+    add_unreachable(view, source, &mut summary.waiting);
     summary
+}
+
+/// The reason of a workload that looks ready, but has a pod on a node with a fault. That is never
+/// the fault of a commit.
+pub(crate) const NODE_FAULT: &str = "NodeFault";
+
+fn add_unreachable(view: &View, source: &str, waiting: &mut Vec<Waiting>) {
+    let mut known = BTreeSet::from_iter(waiting.iter().map(|one| one.key.clone()));
+    for (node, typed) in view.list::<Node>(None) {
+        let Some(fault) = casts_doubt_on_pods(typed) else { continue };
+        let (name, text) = (&node.key().name, fault.message.as_deref().unwrap_or_default());
+        for pod in
+            view.pods_on(&NodeName::new(name)).filter(|pod| pod.view().is_some_and(pods::is_ready))
+        {
+            let mut owners =
+                std::iter::successors(Some(pod), |one| health::controller(view, one)).take(4);
+            if let Some((key, origin)) =
+                owners.find_map(|one| Some((one.key(), view.origin_in(source, one.key())?)))
+                && known.insert(key.clone())
+            {
+                let (file, line, message) =
+                    (origin.file.clone(), origin.line, format!("{key}: on node {name}, {text}"));
+                waiting.push(Waiting {
+                    key: key.clone(),
+                    failed: false,
+                    reason: NODE_FAULT.to_owned(),
+                    away_since: fault.last_transition_time.as_ref().map(Timestamp::from),
+                    problem: Problem { file, line, message, ..Problem::default() },
+                });
+            }
+        }
+    }
 }
 
 /// The custom resources that have just changed, and whose good status may be about their previous

@@ -80,6 +80,19 @@ pub enum Relation {
     Rewritten,
 }
 
+/// Removes the lock files that a crash has left; only one process uses a mirror. A lock that stays
+/// is reported by the fetch that it blocks.
+fn remove_locks(dir: &std::path::Path) {
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) && entry.file_name() != "objects" {
+            remove_locks(&path);
+        } else if path.extension().is_some_and(|extension| extension == "lock") {
+            std::fs::remove_file(path).ok();
+        }
+    }
+}
+
 impl Mirror {
     /// Opens the mirror in `dir`, or creates it. Does not use the network.
     ///
@@ -93,6 +106,7 @@ impl Mirror {
         if let Err(cause) = open_repository(&dir) {
             recreate(&dir, &cause)?;
         }
+        remove_locks(&dir);
         let damaged = Arc::new(AtomicBool::new(false));
         Ok(Self {
             dir,

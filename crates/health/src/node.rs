@@ -1,6 +1,7 @@
 //! The health of a node.
 
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
+use kinds::node_fault::NodeFault;
 
 use crate::value::Health;
 
@@ -28,6 +29,12 @@ pub(crate) fn of_status(node: &Node) -> Health {
     };
     if ready.status != "True" {
         return Health::fault("NotReady", ready.message.as_deref().unwrap_or_default());
+    }
+    if let Some(blocked) = NodeFault::HostFirewall.condition(node) {
+        return Health {
+            ready: 1,
+            ..Health::fault(&blocked.type_, blocked.message.as_deref().unwrap_or_default())
+        };
     }
     match pressures(node).next() {
         Some((kind, resource)) => {

@@ -168,6 +168,8 @@ struct Ports {
     forwarder: Arc<Forwarder>,
     workers: Arc<Workers>,
     stop: CancellationToken,
+    /// Whether routes have been set.
+    has_routes: watch::Sender<bool>,
     open: Mutex<OpenPorts>,
 }
 
@@ -198,7 +200,9 @@ impl Ports {
         let is_beside = at.is_ipv6() && self.at.http.is_ipv4();
         let tls = is_tls.then(|| self.tls.clone());
         let (forwarder, workers) = (self.forwarder.clone(), self.workers.clone());
-        let listener = Listener { at, is_beside, number, tls, forwarder, workers, stop };
+        let has_routes = self.has_routes.subscribe();
+        let listener =
+            Listener { has_routes, at, is_beside, number, tls, forwarder, workers, stop };
         tasks.spawn(supervisor::critical(listener.run(tell)));
     }
 
@@ -254,7 +258,7 @@ fn beside(at: SocketAddr) -> Option<SocketAddr> {
 
 impl Ingress {
     /// Starts to listen at these addresses. An address that another process uses is tried again
-    /// later, and does not prevent the start.
+    /// later, and does not prevent the start. Connections wait for the first routes.
     pub fn start(
         at: Addresses,
         options: Options,
@@ -271,7 +275,15 @@ impl Ingress {
         let http: StateOf = |report| &mut report.http;
         let https: StateOf = |report| &mut report.https;
         let usual = [(at.http, (HTTP, false), http), (at.https, (HTTPS, true), https)];
-        let ports = Ports { at, tls, forwarder, workers, stop, open: Mutex::default() };
+        let ports = Ports {
+            at,
+            tls,
+            forwarder,
+            workers,
+            stop,
+            has_routes: watch::Sender::new(false),
+            open: Mutex::default(),
+        };
         for (at, port, state) in usual {
             let tell = tell.clone();
             let tell = move |is: PortState| tell.send_modify(|report| *state(report) = is);
@@ -302,6 +314,7 @@ impl Ingress {
             }
             is_new
         });
+        self.ports.has_routes.send_replace(true);
     }
 
     /// The counts of requests.

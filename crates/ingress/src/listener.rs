@@ -64,6 +64,7 @@ const BACKLOG: u32 = 1024;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0";
 
 pub(super) struct Listener {
+    pub(super) has_routes: tokio::sync::watch::Receiver<bool>,
     pub(super) at: SocketAddr,
     /// Whether another listener serves IPv4 clients on the same port.
     pub(super) is_beside: bool,
@@ -78,7 +79,7 @@ pub(super) struct Listener {
 
 impl Listener {
     /// Serves requests until the agent stops; `tell` gets each new state of the port.
-    pub(super) async fn run(self, tell: impl Fn(PortState)) {
+    pub(super) async fn run(mut self, tell: impl Fn(PortState)) {
         let Some(listener) = self.bind(&tell).await else { return };
         let at = listener.local_addr().unwrap_or(self.at);
         tracing::info!(event = "ingress answers", %at, "the ingress is listening");
@@ -86,6 +87,8 @@ impl Listener {
             self.forwarder.set_https_port(at.port());
         }
         tell(PortState::Open(at));
+        // Until then, connections wait in the backlog, and do not get a 404 for a route that exists.
+        self.stop.run_until_cancelled(self.has_routes.wait_for(|has| *has)).await;
         let connections = TaskTracker::new();
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {

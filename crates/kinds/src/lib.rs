@@ -21,6 +21,7 @@ mod flowcontrol;
 mod mainstay_io;
 mod meta;
 pub mod networking;
+pub mod node_fault;
 pub mod node_lease;
 pub mod ownership;
 mod policy;

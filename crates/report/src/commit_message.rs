@@ -220,7 +220,7 @@ fn pod_line(view: &View, Span { old, new }: Span<'_>) -> Option<String> {
         true => format!("{}/{} (Pod)", of.namespace, of.name),
         false => format!("{}/{}: pod {}", of.namespace, of.name, new.key().name),
     };
-    let restarts = |pod: &Pod| super::files::pod_line(pod).restarts;
+    let restarts = |pod: &Pod| super::files::about(super::files::pod_line(pod).restarts);
     let often = restarts(after);
     let more = old.and_then(|o| o.view::<Pod>()).is_some_and(|pod| restarts(pod) < often);
     let often = match (often, more) {

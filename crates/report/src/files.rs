@@ -108,8 +108,8 @@ pub struct PodLine {
     pub message: String,
     /// Whether Services send requests to the pod.
     pub ready: bool,
-    /// How often the pod's containers were restarted; a number above five is rounded down to 5, 10,
-    /// 20, 50, 100 and so on.
+    /// How often the pod's containers were restarted. On the status branch, a number above five is
+    /// rounded down to 5, 10, 20, 50, 100 and so on.
     pub restarts: u64,
 }
 
@@ -338,7 +338,9 @@ impl Subject {
             Self::Object(key) => {
                 // There may be very many objects, and most of them are not read again soon.
                 let object = view.object(key).filter(|o| has_file(view, o))?.apart();
-                Some(yaml(&object_file(view, &object)))
+                let mut file = object_file(view, &object);
+                file.pods.iter_mut().for_each(|pod| pod.restarts = about(pod.restarts));
+                Some(yaml(&file))
             }
             Self::Node(name) => {
                 let node = view.get("", name.as_str()).filter(|node| state::has_agent(node))?;
@@ -572,7 +574,7 @@ pub(super) fn pod_line(pod: &Pod) -> PodLine {
         state,
         message,
         ready: is_ready(pod),
-        restarts: about(restarts),
+        restarts,
     }
 }
 

@@ -24,7 +24,9 @@ use crate::{
     },
     config::{AgentConfig, ShutdownGroup, read_yaml},
     daemon::{
-        agent_options::{CONFIG, docker_socket, node_name, options, own_address, preflight},
+        agent_options::{
+            CONFIG, docker_socket, moved_address, node_name, options, own_address, preflight,
+        },
         host,
         join::{self, JoinCredentials},
         metrics, renewal,
@@ -183,7 +185,7 @@ async fn serve(dir: &Path) -> Result<(), Error> {
         address = own_address(&config) => address,
         () = terminated.cancelled() => return Ok(()),
     };
-    let options = options(dir, &config, address)?;
+    let (options, moved) = (options(dir, &config, address)?, moved_address(&config, address));
     // The agent keeps running while pods terminate during host shutdown.
     let agent = tokio::select! {
         started = Agent::start(options, metrics::kubelet::pages, CancellationToken::new()) => started,
@@ -208,6 +210,11 @@ async fn serve(dir: &Path) -> Result<(), Error> {
     tokio::select! {
         () = terminated.cancelled_owned() => {}
         () = renewal::run(dir, &agent) => {}
+        address = moved => {
+            tracing::warn!(event = "address changed", %address, "restarting the agent");
+            agent.stop().await;
+            return Err(restart(dir));
+        }
     }
     if !config.shutdown.is_empty() && machine::shuts_down().await {
         let group = |group: &ShutdownGroup| PriorityGroup {
@@ -220,6 +227,15 @@ async fn serve(dir: &Path) -> Result<(), Error> {
     agent.stop().await;
     stop.cancel();
     serving.await.map_err(|e| Error::ours(format!("metrics: {e}")))
+}
+
+/// Replaces this process with a new agent, which adopts the pods. Returns only an error.
+fn restart(dir: &Path) -> Error {
+    use std::os::unix::process::CommandExt;
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut agent = std::process::Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
+    let error = agent.args(["agent", "--dir"]).arg(dir).stdout(std::process::Stdio::null()).exec();
+    Error::ours(format!("cannot restart the agent: {error}"))
 }
 
 async fn join_cluster(

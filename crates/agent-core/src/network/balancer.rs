@@ -13,6 +13,7 @@ use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
 };
+use kinds::node_fault::forwards_traffic;
 use kinds::{INGRESS_CONDITION, networking::gateway::Gateway};
 use model::{NodeName, fnv1a};
 
@@ -99,7 +100,7 @@ pub fn held<'a>(
 ) -> BTreeSet<Ipv4Addr> {
     let nodes: Vec<&Node> = nodes.into_iter().collect();
     let of_nodes: BTreeSet<Ipv4Addr> = nodes.iter().flat_map(|node| addresses(node)).collect();
-    let ready = nodes.iter().filter(|node| has_condition(node, "Ready"));
+    let ready = nodes.iter().filter(|node| forwards_traffic(node));
     let ready: Vec<&str> = ready.filter_map(|node| node.metadata.name.as_deref()).collect();
     let mut holders: BTreeMap<Ipv4Addr, (&str, &str)> = BTreeMap::new();
     let mut local = BTreeSet::new();
@@ -136,8 +137,7 @@ pub fn held_for_gateways<'a>(
     this: &NodeName,
 ) -> BTreeSet<Ipv4Addr> {
     let nodes: Vec<&Node> = nodes.into_iter().collect();
-    let serves =
-        |node: &&&Node| ["Ready", INGRESS_CONDITION].iter().all(|c| has_condition(node, c));
+    let serves = |node: &&&Node| forwards_traffic(node) && has_condition(node, INGRESS_CONDITION);
     let names = nodes.iter().filter(serves).filter_map(|node| node.metadata.name.as_deref());
     let names: Vec<&str> = names.collect();
     let is_held = |address: &Ipv4Addr| {

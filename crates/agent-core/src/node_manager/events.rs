@@ -17,8 +17,11 @@ use super::{
     status::ConditionState,
 };
 use crate::{
-    DesiredState, desired::StaleGeneration, network::dns::SearchPath,
-    node_status::pressure::Condition, pod_manager::Settings,
+    DesiredState,
+    desired::StaleGeneration,
+    network::dns::SearchPath,
+    node_status::{faults::NodeFault, pressure::Condition},
+    pod_manager::Settings,
 };
 
 /// Something that happened on the node or in its session.
@@ -77,6 +80,10 @@ pub enum Event {
     Images(Vec<ContainerImage>),
     /// The pressure conditions that are currently true.
     Pressure(BTreeSet<Condition>),
+    /// The host was checked for a fault; the error says what is wrong and what to do.
+    HostChecked(NodeFault, Result<(), String>),
+    /// The addresses of the pods that have a network interface, while the runtime does not answer.
+    AttachedPods(BTreeSet<Ipv4Addr>),
     /// The node is shutting down.
     ShuttingDown,
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
 };
 
 use k8s_openapi::api::core::v1::{Node, NodeSpec, Pod};
@@ -23,6 +23,7 @@ use super::{
 use crate::{
     DesiredState, MachineFacts,
     network::services::is_of_service,
+    node_status::faults::NodeFault,
     pod::{files::PodDns, static_pod},
     pod_manager::Settings,
 };
@@ -70,6 +71,8 @@ pub struct NodeManager {
     status: StatusInputs,
     /// The last status of each pod, by uid.
     pods: BTreeMap<String, ObservedPod>,
+    /// See [`Event::AttachedPods`].
+    attached: BTreeSet<Ipv4Addr>,
     static_pods: Vec<Object>,
     /// Whether each mirror pod was last reported as gone, by uid.
     mirrors: BTreeMap<String, bool>,
@@ -102,6 +105,7 @@ impl NodeManager {
             desired: DesiredState::default(),
             status,
             pods: BTreeMap::new(),
+            attached: BTreeSet::new(),
             static_pods: Vec::new(),
             mirrors: BTreeMap::new(),
             ranges: None,
@@ -168,6 +172,12 @@ impl NodeManager {
             Event::Pressure(holding) => {
                 self.status.set_pressure(&holding, now);
                 self.report_node(now);
+            }
+            Event::HostChecked(fault, result) => self.update_faults(fault, result, now),
+            Event::AttachedPods(attached) => {
+                if mem::replace(&mut self.attached, attached) != self.attached {
+                    self.report_all(now);
+                }
             }
             Event::ShuttingDown => {
                 self.status.is_shutting_down = true;
@@ -401,6 +411,22 @@ impl NodeManager {
         }
     }
 
+    /// The proxy reports only changes, so its error is recorded again with every check.
+    fn update_faults(&mut self, fault: NodeFault, result: Result<(), String>, now: Timestamp) {
+        let rules = self.status.proxy.rules_error.as_ref();
+        let rules = rules.map_or(Ok(()), |error| {
+            Err(format!("the rules for Services cannot be loaded: {error}"))
+        });
+        let results = [(fault, result), (NodeFault::RulesNotProgrammed, rules)];
+        if results
+            .map(|(fault, result)| self.status.faults.record(fault, result, now))
+            .contains(&true)
+        {
+            self.status.ready_since = now;
+            self.report_all(now);
+        }
+    }
+
     fn update_volumes(&mut self, volumes: Vec<String>, now: Timestamp) {
         if volumes != self.status.volumes {
             self.status.volumes = volumes;
@@ -451,10 +477,12 @@ impl NodeManager {
     /// The report of a pod. That of a static pod has the uid of its mirror pod, and is `None` while
     /// there is no mirror pod.
     fn pod_report(&self, pod: &ObservedPod) -> Option<ObservedPod> {
+        let mut pod = pod.clone();
+        self.status.faults.mark_stale(&mut pod.status, &self.attached);
         if self.static_pods.iter().any(|own| own.uid() == pod.uid) {
-            static_pod::as_mirror(pod, self.desired.objects.get(&pod.key))
+            static_pod::as_mirror(&pod, self.desired.objects.get(&pod.key))
         } else {
-            Some(pod.clone())
+            Some(pod)
         }
     }
 

@@ -57,6 +57,8 @@ pub struct ProxyStatus {
     pub programmed: Option<Revision>,
     /// The number of repairs of rules that another program had changed.
     pub repairs: u64,
+    /// Why the last attempt to load the rules failed.
+    pub rules_error: Option<String>,
     /// The paths to the other nodes.
     pub reach: Reach,
     /// The keys with which other nodes encrypt packets to this node.

@@ -3,10 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{ContainerImage, NodeCondition, NodeStatus};
+use kinds::node_fault::TRAFFIC_BLOCKED;
 use model::{SIZES_CONDITION, Timestamp};
 
 use super::network::ProxyStatus;
-use crate::{MachineFacts, network::routes::REACH_CONDITION, node_status::pressure::Condition};
+use crate::{
+    MachineFacts,
+    network::routes::REACH_CONDITION,
+    node_status::{
+        faults::{Faults, NodeFault},
+        pressure::Condition,
+    },
+};
 
 /// A condition of the Node that Kubernetes does not have, without its times.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +59,9 @@ pub(super) struct StatusInputs {
     /// The logs of replicated Services, and the time of their last change.
     pub(super) logs: Option<(String, Timestamp)>,
     pub(super) is_shutting_down: bool,
+    pub(super) faults: Faults,
+    /// When the agent started, or a fault last began or ended.
+    pub(super) ready_since: Timestamp,
     /// Whether each pressure condition is true, and since when.
     pressures: BTreeMap<Condition, (bool, Timestamp)>,
     started: Timestamp,
@@ -69,6 +80,8 @@ impl StatusInputs {
             ingress: None,
             logs: None,
             is_shutting_down: false,
+            faults: Faults::default(),
+            ready_since: now,
             pressures: Condition::ALL.into_iter().map(|kind| (kind, (false, now))).collect(),
             started: now,
         }
@@ -85,13 +98,20 @@ impl StatusInputs {
 
     /// Builds the status. Only a node with a pod network reports its paths to other nodes.
     pub(super) fn build(&self, has_network: bool, now: Timestamp) -> Box<NodeStatus> {
-        let mut status =
-            self.facts.status(self.images.clone(), self.volumes.clone(), self.started.to_time().0);
+        let mut status = self.facts.status(
+            self.images.clone(),
+            self.volumes.clone(),
+            self.ready_since.to_time().0,
+        );
         let keys = self.proxy.keyring.map(|keys| keys.address());
         status.addresses.get_or_insert_default().extend(keys);
         let mut ready = status.conditions.take().unwrap_or_default();
+        let (blocked, unready): (Vec<_>, Vec<_>) =
+            self.faults.active().map(fault_condition).partition(|one| one.type_ == TRAFFIC_BLOCKED);
         if self.is_shutting_down {
             ready.iter_mut().for_each(|ready| set_not_ready(ready, now));
+        } else if let Some(worst) = unready.into_iter().next() {
+            ready = vec![worst];
         }
         let pressures = Condition::ALL.into_iter().map(|kind| {
             let (holds, since) = self.pressures[&kind];
@@ -100,7 +120,8 @@ impl StatusInputs {
         let reach = has_network.then(|| self.reach_condition().since(self.reach_since));
         let ingress = self.ingress.clone().map(|(state, since)| state.since(since));
         let sizes = self.sizes_condition().since(self.started);
-        let conditions = pressures.chain(ready).chain(reach).chain(ingress).chain([sizes]);
+        let conditions =
+            pressures.chain(ready).chain(blocked).chain(reach).chain(ingress).chain([sizes]);
         let kind = kinds::replication::NODE_CONDITION;
         let logs = self.logs.clone().map(|(message, since)| {
             ConditionState { kind, is_true: true, reason: "LogsOnDisk", message }.since(since)
@@ -121,6 +142,13 @@ impl StatusInputs {
         };
         ConditionState { kind: SIZES_CONDITION, is_true, reason, message }
     }
+}
+
+fn fault_condition((fault, message, since): (NodeFault, &str, Timestamp)) -> NodeCondition {
+    let (kind, is_true) =
+        if fault == NodeFault::HostFirewall { (TRAFFIC_BLOCKED, true) } else { ("Ready", false) };
+    ConditionState { kind, is_true, reason: fault.reason(), message: message.to_owned() }
+        .since(since)
 }
 
 /// Sets the Ready condition to false because the node is shutting down, so that it gets no more

@@ -1,6 +1,6 @@
 //! The next step of each pod.
 
-use std::{net::Ipv4Addr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PodStatus};
 use kinds::rejected_at;
@@ -329,13 +329,12 @@ impl Pods {
                 return;
             }
             if step == Step::CreateSandbox && !want.sandbox.host_network {
-                let Some(free) = self.free_address() else {
+                let Some(free) = self.address_for(uid) else {
                     let text = "Failed to create pod sandbox: no IP addresses available in the node's pod CIDR";
                     self.record_event(uid, true, "FailedCreatePodSandBox", text.into(), now, out);
                     self.wake_at(uid, Some(now + RETRY_MAX));
                     return;
                 };
-                self.cursor = Some(free);
                 ip = Some(free);
             }
             self.starts += 1;
@@ -407,10 +406,20 @@ impl Pods {
         address.is_some() && others.any(|(_, p)| p.claim == address || p.found.claimed == address)
     }
 
-    /// The next address that no sandbox has and that is not reserved for a new one.
-    fn free_address(&self) -> Option<Ipv4Addr> {
-        let used = self.pods.values().flat_map(|p| p.claim.into_iter().chain(p.found.claimed));
-        ipam::next_free(self.settings.range?, &used.collect(), self.cursor)
+    /// The address for a pod's new sandbox: its earlier one, or else the next free one.
+    fn address_for(&mut self, uid: &str) -> Option<Ipv4Addr> {
+        let range = self.settings.range?;
+        let others = self.pods.iter().filter(|(other, _)| *other != uid).map(|(_, pod)| pod);
+        let used: BTreeSet<Ipv4Addr> = others
+            .flat_map(|pod| [pod.claim, pod.found.claimed, pod.kept_address()])
+            .flatten()
+            .collect();
+        let kept = self.pods.get(uid)?.kept_address();
+        if let Some(own) = kept.filter(|own| range.contains(*own) && !used.contains(own)) {
+            return Some(own);
+        }
+        self.cursor = Some(ipam::next_free(range, &used, self.cursor)?);
+        self.cursor
     }
 
     /// Starts the probes that are due.

@@ -44,6 +44,10 @@ pub(super) struct Pod {
     pub(super) gone: bool,
     /// The address of a sandbox that is being created.
     pub(super) claim: Option<Ipv4Addr>,
+    /// The address of its last sandbox.
+    last_address: Option<Ipv4Addr>,
+    /// Whether it has had containers on this node.
+    has_run: bool,
     /// Whether the node has admitted or rejected the pod.
     pub(super) is_checked: bool,
     /// The number of failed steps in a row, and the time of the next attempt.
@@ -97,6 +101,8 @@ impl Pod {
             claim: None,
             is_checked: false,
             retry: None,
+            last_address: None,
+            has_run: false,
             unmounted: None,
             touched: 0,
             eviction: None,
@@ -134,6 +140,13 @@ impl Pod {
         let stored = self.view().and_then(|pod| pod.status.as_ref());
         let mut phases = self.status.iter().chain(stored).filter_map(|s| s.phase.as_deref());
         phases.any(|phase| matches!(phase, "Succeeded" | "Failed"))
+    }
+
+    /// The address that a pod gets back with a new sandbox, and that no other pod gets. Without a
+    /// server, nothing could update the endpoints that lead to it.
+    pub(super) fn kept_address(&self) -> Option<Ipv4Addr> {
+        let stored = || self.view()?.status.as_ref()?.pod_ip.as_ref()?.parse().ok();
+        self.last_address.or_else(stored).filter(|_| !self.gone && !self.has_ended())
     }
 
     pub(super) fn address(&self, want: &Assignment) -> Option<IpAddr> {
@@ -208,9 +221,21 @@ impl Pod {
             }
         };
         self.asking.insert(need.clone(), next);
-        if !kept {
+        if result.is_err() && !kept && failures > 0 && self.restarts_without(&need) {
+            let empty =
+                Credential { text: String::new(), expires: Timestamp(i64::MAX), renew_at: None };
+            self.credentials.insert(need, Ok(empty));
+        } else if !kept {
             self.credentials.insert(need, result);
         }
+    }
+
+    /// Whether a pod that a reboot has stopped starts with an empty file in place of a credential.
+    /// Every pod has a token for the API, few use it, and it is of no use without a server.
+    fn restarts_without(&self, need: &CredentialNeed) -> bool {
+        matches!(need, CredentialNeed::Token { audience, .. } if audience.is_empty())
+            && self.has_run
+            && !self.found.containers.values().flatten().any(|one| one.state.is_running())
     }
 
     /// Takes the results of probes from the status. The status and the list of the machine come in
@@ -234,6 +259,8 @@ impl Pod {
             self.found.unknown = true;
             return;
         }
+        self.last_address = found.claimed.or(self.last_address);
+        self.has_run |= !found.containers.is_empty();
         self.found = found;
         if self.found.sandbox.is_some() {
             self.claim = None;

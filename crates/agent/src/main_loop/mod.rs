@@ -11,7 +11,7 @@ use model::session::ToServer;
 use rustls::ClientConfig;
 use tokio::{
     sync::{Notify, mpsc, watch},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -33,6 +33,9 @@ const STATIC_PODS_EVERY: Duration = Duration::from_secs(20);
 /// The time between two listings of the runtime's images.
 const IMAGES_EVERY: Duration = Duration::from_secs(60);
 
+/// The time after which a listing of the images is abandoned.
+const IMAGES_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The capacity of the queues to and from the session. When a report does not fit, the agent sends
 /// all reports again later.
 pub(crate) const REPORTS_MAX: usize = 64;
@@ -46,6 +49,8 @@ pub(crate) struct MainLoop {
     /// `None` on a node without static pods.
     pub(crate) static_pods: Option<StaticPodFiles>,
     pub(crate) observations: mpsc::Receiver<Observation>,
+    /// The results of the checks of the host.
+    pub(crate) host_checks: mpsc::Receiver<Event>,
     /// The pressure conditions that are true.
     pub(crate) pressure: watch::Receiver<Conditions>,
     /// Changes when the host begins to shut down.
@@ -93,6 +98,7 @@ impl MainLoop {
                 event = self.executor.network.next_event(self.manager.proxy()) => {
                     self.dispatch(event).await;
                 }
+                Some(event) = self.host_checks.recv() => self.dispatch(event).await,
                 Ok(()) = self.shutting_down.changed() => self.dispatch(Event::ShuttingDown).await,
                 () = self.executor.replicas.manager.changed() => self.follow_replicas().await,
                 Ok(()) = self.pressure.changed() => self.read_pressure().await,
@@ -193,7 +199,9 @@ impl MainLoop {
     }
 
     async fn list_images(&mut self) {
-        match facts::images(&self.docker).await {
+        // A Docker that hangs must not keep the loop from reporting just that.
+        let Ok(listed) = timeout(IMAGES_TIMEOUT, facts::images(&self.docker)).await else { return };
+        match listed {
             Ok(images) => self.dispatch(Event::Images(images)).await,
             Err(error) => tracing::debug!(event = "images not listed", %error),
         }

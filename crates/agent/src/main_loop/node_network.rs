@@ -199,6 +199,7 @@ fn proxy_status(report: &proxy::Report) -> ProxyStatus {
     ProxyStatus {
         programmed: report.programmed,
         repairs: report.repairs,
+        rules_error: report.rules_error.clone(),
         reach: report.reach.clone(),
         keyring: report.keyring,
     }

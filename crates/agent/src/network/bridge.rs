@@ -79,7 +79,7 @@ pub(super) fn port(pod: Ipv4Addr) -> String {
 }
 
 /// The pod of a port with this name.
-fn pod_of(port: &str) -> Option<Ipv4Addr> {
+pub(super) fn pod_of(port: &str) -> Option<Ipv4Addr> {
     let digits = port.strip_prefix(PORT).filter(|digits| digits.len() == 8)?;
     u32::from_str_radix(digits, 16).ok().map(Ipv4Addr::from)
 }

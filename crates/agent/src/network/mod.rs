@@ -9,6 +9,7 @@ mod bridge;
 pub mod conntrack;
 pub mod dns;
 pub mod encryption;
+mod flush_watch;
 pub mod iptables;
 pub mod nftables;
 pub mod paths;
@@ -154,6 +155,13 @@ pub(crate) async fn remove_bridge(netns: &Netns, bridge: &str) -> Result<(), Err
         Err(CommandError::Failed { stderr, .. }) if stderr.contains("Cannot find device") => Ok(()),
         result => Ok(result.map(drop)?),
     }
+}
+
+/// The addresses of the pods whose network namespace exists.
+pub(crate) fn attached_pods() -> nix::Result<std::collections::BTreeSet<std::net::Ipv4Addr>> {
+    Ok(nix::ifaddrs::getifaddrs()?
+        .filter_map(|link| bridge::pod_of(&link.interface_name))
+        .collect())
 }
 
 /// The MTU for pods.

@@ -126,12 +126,12 @@ impl Site {
             status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
         let addresses: Vec<IpAddr> = internal.filter_map(|a| a.address.parse().ok()).collect();
         let agent = status.daemon_endpoints.as_ref().and_then(|e| e.kubelet_endpoint.as_ref());
-        let mut conditions = status.conditions.iter().flatten();
+
         (!addresses.is_empty()).then_some(())?;
         Some(Self {
             name: node.metadata.name.clone()?,
             addresses,
-            ready: conditions.any(|c| c.type_ == "Ready" && c.status == "True"),
+            ready: kinds::node_fault::forwards_traffic(node),
             agent: agent.map(|endpoint| endpoint.port),
         })
     }

@@ -57,6 +57,7 @@ impl World {
         let stop = CancellationToken::new();
         let at = Addresses { http, https: any_port() };
         let ingress = Ingress::start(at, options, stop.clone()).unwrap();
+        ingress.set_routes(Default::default());
         let mut report = ingress.report();
         let report = report.wait_for(|report| report.is_tried()).await.unwrap().clone();
         let (http, https) = (open(&report.http), open(&report.https));

@@ -16,8 +16,8 @@ use super::{
 };
 use crate::clock;
 
-/// Maximum seconds between two certificate checks.
-const LOOK_SECONDS_MAX: u64 = 86_400;
+/// Maximum seconds between two certificate checks: the clock may be corrected at any time.
+const LOOK_SECONDS_MAX: u64 = 20;
 
 /// Seconds until a failed renewal (a full disk) is tried again.
 const RETRY_SECONDS: u64 = 60;
@@ -192,7 +192,10 @@ fn renew_due(files: &KeyFiles, keys: &Keys, names: &[String]) -> Result<bool, pk
         let certificate = files.issued(name)?.certificate;
         let mut leaf = Leaf::of(&certificate)?;
         let has_new_names = name == SERVER && leaf.add_names(names);
-        let is_due = has_new_names || Validity::of(&certificate)?.renew_at() <= clock::now();
+        let (validity, now) = (Validity::of(&certificate)?, clock::now());
+        // It was issued while the clock was ahead. A time before the CA's is itself wrong.
+        let is_premature = (Validity::of(ca.certificate())?.from..validity.from).contains(&now);
+        let is_due = has_new_names || is_premature || validity.renew_at() <= now;
         // Without the record, it is not known which CA signs for servers.
         if !is_due && (keys.record.is_none() || pki::has_signed(ca.certificate(), &certificate)?) {
             continue;
@@ -238,6 +241,18 @@ mod tests {
         let left = Validity::of(&new.certificate).unwrap().until.since(clock::now());
         assert!(left > Duration::from_secs(89 * 86_400), "{left:?}");
         assert_eq!(keys.issued("admin").unwrap().certificate, fresh.certificate);
+    }
+
+    #[test]
+    fn certificate_from_a_clock_that_was_ahead_is_issued_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let (keys, ca) = (KeyFiles::new(dir.path()), Ca::generate("t", clock::now()).unwrap());
+        keys.write_issued("server", &issued(&ca, "s", -65, 0)).unwrap();
+        keys.write_ca(&ca).unwrap();
+        let _ring = Keyring::open(keys.clone(), vec!["localhost".into()]).unwrap();
+        assert!(
+            Validity::of(&keys.issued("server").unwrap().certificate).unwrap().from <= clock::now()
+        );
     }
 
     #[tokio::test]

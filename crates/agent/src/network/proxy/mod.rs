@@ -113,6 +113,8 @@ pub struct Report {
     pub repaired: Vec<String>,
     /// The number of such repairs.
     pub repairs: u64,
+    /// Why the last attempt to load or repair the rules failed.
+    pub rules_error: Option<String>,
     /// The paths to the other nodes.
     pub reach: Reach,
     /// The keys with which other nodes encrypt packets to this node's pods.
@@ -127,6 +129,7 @@ pub struct Proxy {
     report: watch::Receiver<Report>,
     nudge: Arc<Notify>,
     task: JoinHandle<()>,
+    flush_watch: JoinHandle<()>,
 }
 
 impl Proxy {
@@ -136,8 +139,14 @@ impl Proxy {
         let (desired, wanted) = watch::channel(None);
         let (tell, report) = watch::channel(Report::default());
         let nudge = Arc::new(Notify::new());
+        let (netns, flushed) = (config.netns.clone(), nudge.clone());
+        let flush_watch = supervisor::spawn(async move {
+            if let Err(error) = super::flush_watch::watch(&netns, &flushed).await {
+                tracing::info!(event = "firewall changes are found by polling only", %error);
+            }
+        });
         let task = supervisor::spawn(Loop::new(config, wanted, tell, nudge.clone()).run());
-        Self { desired, report, nudge, task }
+        Self { desired, report, nudge, task, flush_watch }
     }
 
     /// Sets the input for the next programming. The caller must skip outdated inputs: the proxy
@@ -176,6 +185,7 @@ impl Proxy {
 impl Drop for Proxy {
     fn drop(&mut self) {
         self.task.abort();
+        self.flush_watch.abort();
     }
 }
 
@@ -216,6 +226,8 @@ struct Loop {
     pace: Pace,
     ipv4: FamilyRules,
     ipv6: FamilyRules,
+    /// Why the rules for the last input are not loaded.
+    load_error: Option<String>,
     dns: Option<Dns>,
     /// The Services of the last input, and their DNS records.
     services: Services,
@@ -260,6 +272,7 @@ impl Loop {
             pace: Pace::default(),
             ipv4,
             ipv6,
+            load_error: None,
             dns: None,
             services: Services::default(),
             zone,
@@ -353,6 +366,8 @@ impl Loop {
             ..self.config.facts.clone()
         };
         let mut failures = self.put_rules(facts).await;
+        self.load_error = failures.first().cloned();
+        report.rules_error.clone_from(&self.load_error);
         report.is_stopping = desired.is_stopping;
         (self.peers, self.answering) = (Some(plan.peers), plan.answering);
         self.ipv6_nodes = plan.ipv6;
@@ -549,14 +564,16 @@ impl Loop {
             Ok(checked) => (changes, problems) = (checked.changed, checked.problems),
             Err(cause) => problems.push(chain(&cause)),
         }
+        let mut rules_error = None;
         for family in Family::ALL {
             match self.check_rules(family).await {
                 Ok(done) => repaired.extend(done),
-                Err(cause) => problems.push(cause),
+                Err(cause) => problems.push(rules_error.insert(cause).clone()),
             }
         }
+        let rules_error = self.load_error.clone().or(rules_error);
         changes.extend(repaired.iter().cloned());
-        let mut report = Report { changes, problems, repaired, ..self.fresh_report() };
+        let mut report = Report { changes, problems, repaired, rules_error, ..self.fresh_report() };
         match conntrack::limit_if_full(&self.config.netns).await {
             Ok(limit) => report.reach.connections_max = limit,
             Err(cause) => report.problems.push(chain(&cause)),
