@@ -79,13 +79,12 @@ pub use aggregation::{
 };
 pub use audit::{Audit, AuditAction, AuditLevel, AuditSettings};
 pub use backend::{
-    Backend, Check, Draft, ExtensionProxy, GitOpsBackend, HealthBackend, MonitoringRequest,
-    NodeProxy, RollbackRequest, SchedulerBackend, SecretsBackend, StoreBackend, TokenBackend,
-    WriteRequest,
+    Backend, Check, DisownReport, DisownRequest, Draft, ExtensionProxy, GitOpsBackend,
+    HealthBackend, MonitoringRequest, NodeProxy, RollbackRequest, SchedulerBackend, SecretsBackend,
+    StoreBackend, TokenBackend, WriteRequest,
 };
 pub use caller::{Peer, User};
 pub use canaries::{CanaryCommand, CanaryVerb};
-pub use disown::{DisownReport, DisownRequest};
 pub use failure::{Cause, Details, Failure};
 pub use foreign::is_foreign;
 pub use freeze::{FreezeReport, FreezeRequest};

@@ -251,8 +251,9 @@ pub struct SourceConfig {
     /// rebuilt from the repository does not know its nodes or the addresses of its Services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status_branch: Option<bool>,
-    /// Whether to push the Secrets and PVCs of operators, sealed, to the `mainstay/recovery` branch,
-    /// and to restore them from it in a new cluster. Defaults to the value of `statusBranch`.
+    /// Whether to push the Secrets and PVCs of operators, sealed, to the `mainstay/recovery`
+    /// branch, and to restore them from it in a new cluster. Defaults to the value of
+    /// `statusBranch`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery_record: Option<bool>,
     /// Maximum pushes of the status branch and notes in any minute: at least 2, or 0 for no limit.

@@ -98,6 +98,7 @@ pub fn candidate(
     problems.extend(manifests.problems(&options));
     problems.extend(source_policy::violations(view, name, source, manifests));
     problems.extend(freeze::problems(name, manifests, seen_at));
+    problems.extend(crate::health_rules::problems(manifests));
     if name == MAIN_SOURCE {
         problems.extend(source_order::problems(manifests));
     }

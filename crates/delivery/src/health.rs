@@ -178,6 +178,11 @@ pub(crate) fn unconfirmed(
         .collect()
 }
 
+/// The workloads that come from Git.
+pub(crate) fn workloads(view: &View) -> impl Iterator<Item = &Key> {
+    kinds::workloads().into_iter().flat_map(|kind| view.origins_of(&kind)).map(|(key, _)| key)
+}
+
 /// The custom resources that come from Git.
 pub(crate) fn custom_resources(view: &View) -> impl Iterator<Item = (&Key, &Origin)> {
     let kinds = view.kinds().custom().map(|info| info.group_kind()).filter(health::is_custom);

@@ -110,7 +110,7 @@ fn is_still_awaited(view: &View, key: &Key, changed: &BTreeSet<Key>) -> bool {
     let Some(origin) = view.origin(key).filter(|_| !health::is_current(view, key)) else {
         return false;
     };
-    order::workloads(view)
+    health::workloads(view)
         .filter(|other| !view.is_hook(other) && !changed.contains(other))
         .filter(|other| view.origin_in(&origin.source, other).is_some())
         .filter_map(|other| view.object(other))

@@ -25,7 +25,7 @@ use state::{Change, DesiredObject, Origin, View};
 
 use crate::{
     canaries,
-    health::{custom_resources, is_current},
+    health::{custom_resources, is_current, workloads},
     rollout,
     rollout::RolloutOrder,
 };
@@ -206,11 +206,6 @@ fn chain<'a>(
     let plain = plain.filter(with_workloads).map(|key| (key, 0));
     let same = |key: &Key| view.origin(key).is_some_and(|other| is_one_chain(origin, other));
     ordered.chain(plain).filter(move |(key, _)| same(key))
-}
-
-/// The workloads that come from Git.
-pub(crate) fn workloads(view: &View) -> impl Iterator<Item = &Key> {
-    kinds::workloads().into_iter().flat_map(|kind| view.origins_of(&kind)).map(|(key, _)| key)
 }
 
 fn is_one_chain(a: &Origin, b: &Origin) -> bool {

@@ -16,7 +16,7 @@ use crate::{
     candidate::Candidate,
     failure::FailedWorkload,
     health::{Waiting, is_current, newest_pods},
-    order, rollout,
+    rollout,
     rollout::Membership,
     rollout_status::{self, Unready},
     template,
@@ -45,7 +45,7 @@ pub(crate) fn not_restarted(
     });
     let settings = BTreeSet::from_iter(settings.map(|(key, _)| (*key).clone()));
     let namespaces = BTreeSet::from_iter(settings.iter().map(|key| &key.namespace));
-    let near = order::workloads(view).filter(|key| {
+    let near = crate::health::workloads(view).filter(|key| {
         namespaces.contains(&key.namespace) && view.origin_in(&candidate.spec.source, key).is_some()
     });
     let users = near.filter_map(|key| view.object(key)).filter(|live| {
@@ -182,9 +182,9 @@ pub(crate) fn attribute(
     }
 }
 
-/// Whether reverting a commit is known to help. After its deadline, that takes a new pod, because an
-/// old one has failed before it read anything, and environment variables, because the old pods may
-/// use mounted files by now.
+/// Whether reverting a commit is known to help. After its deadline, that takes a new pod, because
+/// an old one has failed before it read anything, and environment variables, because the old pods
+/// may use mounted files by now.
 fn is_revertible(
     view: &View,
     workload: &Object,

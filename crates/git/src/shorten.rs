@@ -15,7 +15,8 @@ use super::{
 };
 
 impl Mirror {
-    /// Replaces a branch that is at `tip` by one commit with one file. Returns whether it was there.
+    /// Replaces a branch that is at `tip` by one commit with one file. Returns whether it was
+    /// there.
     pub fn overwrite(
         &self,
         branch: &str,

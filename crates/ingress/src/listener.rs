@@ -87,7 +87,8 @@ impl Listener {
             self.forwarder.set_https_port(at.port());
         }
         tell(PortState::Open(at));
-        // Until then, connections wait in the backlog, and do not get a 404 for a route that exists.
+        // Until then, connections wait in the backlog, and do not get a 404 for a route that
+        // exists.
         self.stop.run_until_cancelled(self.has_routes.wait_for(|has| *has)).await;
         let connections = TaskTracker::new();
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));

@@ -2,8 +2,8 @@
 
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
 
-/// The condition that is true while a host firewall drops the packets of pods. It is not a reason to
-/// move pods, because some requests may still reach them.
+/// The condition that is true while a host firewall drops the packets of pods. It is not a reason
+/// to move pods, because some requests may still reach them.
 pub const TRAFFIC_BLOCKED: &str = "PodTrafficBlocked";
 
 /// A fault of a host whose agent runs.

@@ -128,8 +128,8 @@ fn read_with(bytes: &[u8], options: Options) -> Result<Vec<Document>, Fault> {
     Ok(documents.into_iter().map(document).filter(|d| !d.value.is_null()).collect())
 }
 
-/// The text with quotes around a word such as `12e4567`, if that is the error. It is too large for a
-/// number, so kubectl and Helm read it as a string.
+/// The text with quotes around a word such as `12e4567`, if that is the error. It is too large for
+/// a number, so kubectl and Helm read it as a string.
 fn quoted_overflow(text: &str, error: &serde_saphyr::Error) -> Option<String> {
     let is_overflow = matches!(error.without_snippet(), serde_saphyr::Error::NonFiniteFloat { .. });
     let at = error.location().filter(|_| is_overflow)?;

@@ -16,7 +16,7 @@ use state::{MAIN_SOURCE, View};
 
 use super::{
     canaries::{self, CanaryReport},
-    controllers::{CommittingAccount, committing_accounts},
+    committing_accounts::{CommittingAccount, committing_accounts},
     deletions::{self, PendingDeletion},
     runs::{is_of_job, staying_pods_of},
     unhealthy::{HealthLine, faults_at, unhealthy},

@@ -62,7 +62,7 @@ pub(super) fn of_source(view: &View, source: &str) -> Vec<String> {
     let removed = pending(view, |one| {
         one.is_terminating() && one.annotation("mainstay.io/source").is_some_and(was_own)
     });
-    removed.iter().take(crate::wait::LINES_MAX).map(PendingDeletion::sentence).collect()
+    removed.iter().map(PendingDeletion::sentence).collect()
 }
 
 #[cfg(test)]

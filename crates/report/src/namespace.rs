@@ -44,9 +44,10 @@ impl<'a> NamespaceReports<'a> {
             commit: newest.and_then(cluster::id_of),
             state: newest.map(|commit| commit.status.state),
             unhealthy: unhealthy(self.view, |object| self.contains(object)),
-            committing_accounts: crate::controllers::committing_accounts(self.view, |one| {
-                self.contains(one)
-            }),
+            committing_accounts: crate::committing_accounts::committing_accounts(
+                self.view,
+                |one| self.contains(one),
+            ),
             deletions: super::deletions::pending(self.view, |object| self.contains(object)),
             counts: cluster::counts(self.view, |object| self.contains(object)),
             sources: self.sources.iter().map(|(_, one)| cluster::source_summary(one)).collect(),

@@ -51,7 +51,8 @@ pub struct WaitReport {
     /// The objects that are not healthy yet, a line for each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<String>,
-    /// For a healthy commit: the removed objects that still wait for their finalizers, a line for each.
+    /// For a healthy commit: the removed objects that still wait for their finalizers, a line for
+    /// each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deletions: Vec<String>,
 }
@@ -109,6 +110,7 @@ pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -
     }
     if report.outcome == WaitOutcome::Healthy {
         report.deletions = crate::deletions::of_source(view, &commit.source);
+        report.deletions.truncate(LINES_MAX);
     }
     report.commit = commit.id.to_string();
     report

@@ -11,6 +11,7 @@ use k8s_openapi::{
     },
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
+use kinds::ownership::{self, RuntimeFields};
 use model::{GroupKind, Key, Object, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,8 @@ const NODES_MAX: usize = 3;
 const HOLDERS_MAX: usize = 10;
 /// Maximum warnings about one object.
 const WARNINGS_MAX: usize = 5;
+/// Maximum runtime fields listed; the others are counted.
+const FIELDS_MAX: usize = 50;
 
 /// One step in the chain from a container to the commit's author.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -81,7 +84,7 @@ pub fn why(
         warnings(view, set, &mut steps);
     }
     finalizers(view, object, &mut steps);
-    steps.extend(crate::controllers::why(object));
+    steps.extend(runtime_state(object));
     let is_concerned = |claim: &Key| {
         let pods =
             pods_of(view, object).into_iter().filter_map(|pod| pod.view::<Pod>()?.spec.as_ref());
@@ -100,6 +103,25 @@ pub fn why(
     );
     origin(view, chain.last().unwrap_or(&object), &mut steps);
     Some(steps)
+}
+
+/// Who created an object, and who set each of its runtime fields.
+fn runtime_state(object: &Object) -> Vec<WhyStep> {
+    let fields = RuntimeFields::of(object);
+    let mut each = fields
+        .iter()
+        .map(|(path, user)| step("field", path.to_string(), format!("set by {user}; not in Git")));
+    let mut steps = Vec::from_iter(each.by_ref().take(FIELDS_MAX));
+    steps.extend(
+        Some(each.count())
+            .filter(|more| *more > 0)
+            .map(|more| step("field", "", format!("and {more} more"))),
+    );
+    steps.extend(
+        ownership::creator(object)
+            .map(|user| step("controller", user, format!("created {}", name(object)))),
+    );
+    steps
 }
 
 pub(super) fn step(what: &str, name: impl Into<String>, says: impl Into<String>) -> WhyStep {

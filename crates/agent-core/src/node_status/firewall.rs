@@ -28,7 +28,8 @@ pub fn dropping_chains(listing: &Value) -> Vec<Chain> {
 }
 
 impl Chain {
-    /// The cause and the fix, if no rule in `nft -j list chain` can accept a new connection of a pod.
+    /// The cause and the fix, if no rule in `nft -j list chain` can accept a new connection of a
+    /// pod.
     pub fn problem(&self, listing: &Value, bridge: &str) -> Option<String> {
         let path = self.path.join(" ");
         let mut rules = items(listing, "rule").filter_map(|rule| rule["expr"].as_array());

@@ -97,6 +97,7 @@ pub trait GitOpsBackend: Send + Sync {
     }
 
     /// The fields of an object's manifest in the applied commit, if this server has that commit.
+    /// The fields that the manifest of an object sets; `None` if this server cannot read it.
     fn written_fields(&self, _key: Key) -> BoxFuture<'_, Option<kinds::ownership::WrittenFields>> {
         std::future::ready(None).boxed()
     }
@@ -104,9 +105,9 @@ pub trait GitOpsBackend: Send + Sync {
     /// Takes what a ServiceAccount has committed out of Git, and keeps it in the cluster.
     fn disown(
         &self,
-        _request: crate::DisownRequest,
+        _request: DisownRequest,
         _who: Peer,
-    ) -> BoxFuture<'_, Result<crate::DisownReport, Failure>> {
+    ) -> BoxFuture<'_, Result<DisownReport, Failure>> {
         std::future::ready(Err(Failure::unavailable("this server has no repository"))).boxed()
     }
 
@@ -218,4 +219,34 @@ pub struct RollbackReport {
     /// Whether the commit is applied but not pushed yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unpushed: bool,
+}
+
+/// The ServiceAccount whose commits leave a source.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DisownRequest {
+    /// The namespace of the ServiceAccount.
+    pub namespace: String,
+    /// The name of the ServiceAccount.
+    pub account: String,
+    /// The name of the source.
+    pub source: String,
+    /// Whether to only report what would change.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// The result of `mainstay disown`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DisownReport {
+    /// The full commit ID. Omitted for a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// The objects that leave Git, as a whole or with the fields that the account has set.
+    pub objects: Vec<String>,
+    /// The objects that stay as they are, because removing the account's commits would change them.
+    pub skipped: Vec<String>,
+    /// The files that are changed or deleted.
+    pub files: Vec<String>,
 }

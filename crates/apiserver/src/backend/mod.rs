@@ -17,7 +17,8 @@ use crate::{Audit, webhooks::WebhookCaller};
 
 pub use extension_proxy::ExtensionProxy;
 pub use git_ops::{
-    Draft, GitOpsBackend, MonitoringRequest, RollbackReport, RollbackRequest, WriteRequest,
+    DisownReport, DisownRequest, Draft, GitOpsBackend, MonitoringRequest, RollbackReport,
+    RollbackRequest, WriteRequest,
 };
 pub use health::{Check, HealthBackend};
 pub use node_proxy::NodeProxy;

@@ -64,8 +64,8 @@ impl Update<'_> {
         }
     }
 
-    /// Divides a controller's update. The manifest is only read, from this server's mirror, when the
-    /// controller changes an existing value, which may be a default.
+    /// Divides a controller's update. The manifest is only read, from this server's mirror, when
+    /// the controller changes an existing value, which may be a default.
     async fn split_for_controller(&self) -> SplitWrite {
         let user = &self.ask.user.name;
         let write = self.split(Author::Controller { user, manifest: &WrittenFields::ALL });

@@ -16,9 +16,10 @@ use scheduler::{claim_data, volumes::claims};
 use state::{Change, Command, Op, View};
 
 use super::{
-    record::{Record, Stage, stored},
-    restore::{delete, has_namespace, is_going, replace, restore},
+    record::{CONTROLLER_NAME, Record, Stage, stored},
+    restore::{delete, has_namespace, replace, restore},
 };
+use crate::owners::is_going;
 
 /// Seconds for which a record is kept even without a volume: a CA's key has none.
 const KEPT_SECONDS: i64 = 7 * 24 * 3600;
@@ -27,8 +28,7 @@ const KEPT_SECONDS: i64 = 7 * 24 * 3600;
 const SURVIVED_SECONDS: i64 = 3600;
 
 /// Handles every stored record.
-pub const CONTROLLER: Controller =
-    Controller { name: "recovery-controller", affected, all, reconcile };
+pub const CONTROLLER: Controller = Controller { name: CONTROLLER_NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     stored(view).map(|(secret, _)| secret.key().clone()).collect()

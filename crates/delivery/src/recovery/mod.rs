@@ -1,10 +1,10 @@
 //! Brings back what operators have generated, after a rebuild or a reverted deletion
 //! (docs/adr/0088-recovery-record.md).
 //!
-//! An operator recognizes its data by the labels of a PVC, and opens it with a password in a Secret.
-//! Git has neither. A commit that deletes them stores a [`Record`] of each first, and [`export`]
-//! lists those of the whole cluster for its successor. They are restored before the commit that
-//! creates their custom resource.
+//! An operator recognizes its data by the labels of a PVC, and opens it with a password in a
+//! Secret. Git has neither. A commit that deletes them stores a [`Record`] of each first, and
+//! [`export`] lists those of the whole cluster for its successor. They are restored before the
+//! commit that creates their custom resource.
 
 mod controller;
 mod record;
@@ -29,15 +29,10 @@ pub(crate) use restore::{add_runtime_fields, has_data};
 /// The name of the ConfigMap for [`imported_from`].
 const IMPORTED: &str = "mainstay-recovery";
 
-/// Whether generated objects with this key are recorded as a whole.
-fn holds_data(key: &Key) -> bool {
-    key.is::<Secret>() || key.is::<PersistentVolumeClaim>() || key.is::<PersistentVolume>()
-}
-
 /// Whether a change of an object can change the result of [`export`].
 pub fn affects_export(object: &Object) -> bool {
     let key = object.key();
-    holds_data(key)
+    record::holds_data(key)
         || key.is::<Namespace>()
         || key.is::<Commit>()
         || kinds::is_workload(key) && has_annotations(object)
@@ -51,7 +46,7 @@ fn recorded_kinds(view: &View) -> impl Iterator<Item = &Object> {
         GroupKind::of::<PersistentVolumeClaim>(),
         GroupKind::of::<PersistentVolume>(),
     ];
-    let workloads = crate::order::workloads(view).filter_map(|key| view.object(key));
+    let workloads = crate::health::workloads(view).filter_map(|key| view.object(key));
     kinds.into_iter().flat_map(|kind| view.of_kind(&kind, None)).chain(workloads)
 }
 

@@ -2,7 +2,7 @@
 //! `kube-system`.
 
 use k8s_openapi::{
-    api::core::v1::{Namespace, PersistentVolumeClaim, Secret},
+    api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Secret},
     apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
 use kinds::ownership::{self, CREATED_BY, RuntimeFields};
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use state::{Expect, Op, Part, View};
 
+pub(super) const CONTROLLER_NAME: &str = "recovery-controller";
 pub(super) const NAMESPACE: &str = "kube-system";
 const PREFIX: &str = "data-recovery-";
 
@@ -83,8 +84,7 @@ impl Record {
     pub(super) fn put(&self) -> Op {
         let mut content = json!(self);
         let data = content["object"].as_object_mut().and_then(|fields| fields.remove("data"));
-        let annotations =
-            json!({ CONTENT: content.to_string(), CREATED_BY: super::CONTROLLER.name });
+        let annotations = json!({ CONTENT: content.to_string(), CREATED_BY: CONTROLLER_NAME });
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "type": NAME,
             "metadata": { "name": self.key().name, "namespace": NAMESPACE, "annotations": annotations },
@@ -102,10 +102,15 @@ impl Record {
             let data = secret.value().as_object_mut()?.remove_entry("data");
             content.get_mut("object")?.as_object_mut()?.extend(data);
             let record: Self = serde_json::from_str(&content.to_string()).ok()?;
-            (record.is_partial || super::holds_data(record.object.key())).then_some(record)
+            (record.is_partial || holds_data(record.object.key())).then_some(record)
         };
         secret.gist(parse)?.as_ref()
     }
+}
+
+/// Whether generated objects with this key are recorded as a whole.
+pub(super) fn holds_data(key: &Key) -> bool {
+    key.is::<Secret>() || key.is::<PersistentVolumeClaim>() || key.is::<PersistentVolume>()
 }
 
 /// The stored records, each with its Secret.

@@ -8,10 +8,7 @@ use serde_json::Value;
 use state::{Command, DesiredObject, Expect, Op, Part, View};
 
 use super::record::{Record, Stage, stored, volume_name};
-use crate::{candidate::Candidate, runtime_fields, storage::deletion::owner};
-
-/// Maximum length of a chain of owners; a longer one is a cycle.
-const OWNERS_MAX: usize = 8;
+use crate::{candidate::Candidate, owners::is_going, runtime_fields};
 
 /// The commands that come before the creation of objects from Git, so that no operator sees its
 /// resource without its data. `reverted` are the records of the deletions that this undoes.
@@ -93,21 +90,6 @@ fn has_values(live: &Object, recorded: &Object) -> bool {
     let mut values = before["data"].as_object().into_iter().flatten();
     values.all(|(key, value)| now["data"][key] == *value)
         && volume_name(recorded).is_none_or(|volume| volume_name(live) == Some(volume))
-}
-
-/// Whether an object is being deleted, or will be with its owners.
-pub(super) fn is_going(view: &View, object: &Object) -> bool {
-    let mut level = vec![object];
-    for _ in 0..OWNERS_MAX {
-        level.retain(|one| !one.is_terminating());
-        if level.iter().any(|one| one.owners().is_empty()) {
-            return false;
-        }
-        let owners =
-            level.iter().flat_map(|one| one.owners().iter().filter_map(|to| owner(view, one, to)));
-        level = owners.take(OWNERS_MAX).collect();
-    }
-    level.is_empty()
 }
 
 fn without(live: &Object, parent: &str, field: &str) -> Option<Op> {

@@ -12,13 +12,12 @@ use k8s_openapi::{
         core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim},
     },
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
-    apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
 use model::{CommitId, CommitRange, GroupKind, Key, Object, VOLUME_DELETED_BY};
 use scheduler::claim_data::claim_of;
 use state::{Command, View};
 
-use crate::{candidate::Candidate, recovery};
+use crate::{candidate::Candidate, owners::owner, recovery};
 
 /// Maximum number of volumes in one command; a volume has about 1 KiB.
 const VOLUMES_MAX: usize = 100;
@@ -100,15 +99,4 @@ impl<'a> Cascade<'a> {
         }
         false
     }
-}
-
-/// The object that an owner reference names, if it exists.
-pub(crate) fn owner<'a>(
-    view: &'a View,
-    of: &Object,
-    reference: &OwnerReference,
-) -> Option<&'a Object> {
-    let kind = GroupKind::from_api_version(&reference.api_version, &reference.kind);
-    let find = |namespace: &str| view.object(&Key::new(kind.clone(), namespace, &reference.name));
-    find(&of.key().namespace).or_else(|| find("")).filter(|owner| owner.uid() == reference.uid)
 }

@@ -16,9 +16,9 @@ use model::{CommitId, CommitRange, Key, Object};
 use scheduler::{claim_data, claim_data::DeletedData};
 use state::View;
 
-use super::deletion::owner;
 use crate::{
     candidate::{Candidate, differs},
+    owners::owner,
     recovery::{self, Stage},
 };
 

@@ -55,7 +55,8 @@ impl SourceSync {
             self.push_if_valid(commit, &who).await
         };
         let pushed = pushing.await;
-        // After any other failure the commit may be on the branch, and would prune unmarked objects.
+        // After any other failure the commit may be on the branch, and would prune unmarked
+        // objects.
         let is_refused = pushed.as_ref().is_err_and(|failure| failure.code.is_client_error());
         for (before, revision) in undo.into_iter().filter(|_| is_refused) {
             // An object that was written meanwhile keeps its owner, which the next attempt expects.

@@ -59,9 +59,6 @@ impl HealthCheckExpr {
 
     /// The error in the rule, if any.
     pub fn problem(&self) -> Option<String> {
-        if crate::lookup(&self.group_kind()).is_some() {
-            return Some(format!("{} is a built-in kind, whose health is fixed", self.kind));
-        }
         self.expressions().find_map(|(field, text, _)| {
             compile(text).err().map(|error| format!("{field} of {}: {error}", self.kind))
         })

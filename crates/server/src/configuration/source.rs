@@ -74,7 +74,9 @@ pub(crate) fn signers(config: &SourceConfig) -> Result<Keys, Error> {
 }
 
 fn health_checks(config: &SourceConfig) -> Result<(), Error> {
-    let problem = config.health_check_exprs.iter().find_map(kinds::HealthCheckExpr::problem);
+    let rules = &config.health_check_exprs;
+    let problem = delivery::health_rules::without_effect(rules)
+        .or_else(|| rules.iter().find_map(kinds::HealthCheckExpr::problem));
     problem.map_or(Ok(()), |why| Err(Error::Config(format!("source.healthCheckExprs: {why}"))))
 }
 

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// An example call of each subcommand.
-pub(crate) const EXAMPLES: [&str; 61] = [
+pub(crate) const EXAMPLES: [&str; 62] = [
     "mainstay dev --detach",
     "mainstay dev status",
     "mainstay dev url web -n shop",
@@ -37,6 +37,7 @@ pub(crate) const EXAMPLES: [&str; 61] = [
     "mainstay plan feature --merged",
     "mainstay diff -f .",
     "mainstay adopt deployment/web -n shop",
+    "mainstay disown cert-manager -n cert-manager --dry-run",
     "mainstay history --source team-a",
     "mainstay why deployment/web -n shop",
     "mainstay tree",

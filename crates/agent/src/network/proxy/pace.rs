@@ -12,8 +12,8 @@ const PROGRAM_INTERVAL: Duration = Duration::from_millis(200);
 /// delay.
 const BURST_SECONDS: i64 = 2;
 
-/// Time between two checks of the host, for the changes of which the kernel sends no notification. A
-/// check costs about 50 ms of CPU.
+/// Time between two checks of the host, for the changes of which the kernel sends no notification.
+/// A check costs about 50 ms of CPU.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Minimum time between two requested checks: a check after each start of a pod would cost too

@@ -1,15 +1,10 @@
-//! What controllers own, for `why`, and the ServiceAccounts that need a decision, for `status`.
+//! The ServiceAccounts whose writes need a decision, for `status`.
 
-use kinds::ownership::{self, AccountWrites, RuntimeFields, committing_accounts};
+use kinds::ownership::{self, AccountWrites, committing_accounts};
 use model::Object;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::{MAIN_SOURCE, View};
-
-use crate::why::{WhyStep, name, step};
-
-/// Maximum fields that `why` lists; the others are counted.
-const FIELDS_MAX: usize = 50;
 
 /// A ServiceAccount whose writes are commits because it committed before the upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -55,23 +50,4 @@ pub(crate) fn committing_accounts(
         })
     };
     entries.filter_map(undecided).collect()
-}
-
-/// Who created an object, and who set each of its runtime fields.
-pub(crate) fn why(object: &Object) -> Vec<WhyStep> {
-    let fields = RuntimeFields::of(object);
-    let mut each = fields
-        .iter()
-        .map(|(path, user)| step("field", path.to_string(), format!("set by {user}; not in Git")));
-    let mut steps = Vec::from_iter(each.by_ref().take(FIELDS_MAX));
-    steps.extend(
-        Some(each.count())
-            .filter(|more| *more > 0)
-            .map(|more| step("field", "", format!("and {more} more"))),
-    );
-    steps.extend(
-        ownership::creator(object)
-            .map(|user| step("controller", user, format!("created {}", name(object)))),
-    );
-    steps
 }
