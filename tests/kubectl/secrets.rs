@@ -44,6 +44,8 @@ fn secret_is_encrypted_in_git_on_create_and_update() {
     assert_eq!((value("user"), value("password")), ("ann".into(), "hunter4".into()));
     world.feed(1, "kubectl", &["apply", "-f", "-"], &plain.replace("password", "token")).unwrap();
     assert_eq!(value("token"), "hunter4");
+    let file = world.git(&["show", PLACE]);
+    assert!(file.contains("user:") && !file.contains("password:"), "the omitted key goes: {file}");
     let unchanged = tip();
     kubectl(&[
         "patch",

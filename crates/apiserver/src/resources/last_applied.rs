@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 
+use k8s_openapi::api::core::v1::Secret;
 use kinds::LAST_APPLIED;
 use model::{Object, Seal};
 use serde_json::Value;
@@ -78,6 +79,31 @@ fn has_fields(recorded: &Value, manifest: &Value) -> bool {
                 .is_some_and(|own| own.get("name") == item.get("name") && has_fields(own, item))
         }),
         _ => true,
+    }
+}
+
+/// Removes the keys that an apply no longer has in the `stringData` of a Secret in Git. kubectl
+/// deletes them from that field, but they are stored in `data`.
+pub(super) fn remove_omitted_keys(
+    api: &Api,
+    ask: &ParsedRequest,
+    live: &Object,
+    patched: &mut Value,
+) {
+    let is_apply = command(ask).is_none_or(|command| matches!(command, "apply" | "diff"));
+    if !is_apply || !live.key().is::<Secret>() || api.view().origin(live.key()).is_none() {
+        return;
+    }
+    let parse = |text: Option<&str>| serde_json::from_str::<Value>(text?).ok();
+    let now = parse(patched["metadata"]["annotations"][LAST_APPLIED].as_str());
+    let Some((before, now)) = parse(live.annotation(LAST_APPLIED)).zip(now) else { return };
+    let has = |manifest: &Value, field: &str, key: &str| manifest[field].get(key).is_some();
+    if let Some(data) = patched.get_mut("data").and_then(Value::as_object_mut) {
+        data.retain(|key, _| {
+            !has(&before, "stringData", key)
+                || has(&now, "stringData", key)
+                || has(&now, "data", key)
+        });
     }
 }
 

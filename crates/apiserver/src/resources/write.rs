@@ -396,6 +396,7 @@ pub(super) async fn patched(
             }
         };
         fits_path(ask, &mut value)?;
+        super::last_applied::remove_omitted_keys(api, ask, live, &mut value);
         super::last_applied::check_removals(api, ask, live, &value)?;
         Ok(value)
     };
