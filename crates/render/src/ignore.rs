@@ -102,7 +102,7 @@ impl Rule {
 
 /// Whether `text` matches `pattern`, in which `*` stands for any characters. The cost grows with
 /// the product of their lengths.
-fn glob(pattern: &str, text: &str) -> bool {
+pub(crate) fn glob(pattern: &str, text: &str) -> bool {
     let mut pieces = pattern.split('*');
     let first = pieces.next().unwrap_or_default();
     let Some(mut rest) = text.strip_prefix(first) else { return false };

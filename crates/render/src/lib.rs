@@ -17,6 +17,7 @@ mod foreign;
 mod hashes;
 pub mod helm;
 mod ignore;
+mod inputs;
 mod kustomize;
 mod manifests;
 mod own_keys;
@@ -37,6 +38,7 @@ pub use combine::{apply_order, combine};
 pub use faults::Fault;
 pub use file::{FileObject, FileResult, Unknown, render_file};
 pub use ignore::{IGNORE_FILE, Ignore};
+pub use inputs::SourceFiles;
 pub use kustomize::{
     Budget, Cost, Files, Layout, MemoryFiles, PathContent, RemoteBase, build_values,
     render_kustomization, selector_labels,

@@ -1,5 +1,5 @@
 //! The labels and annotations in the domain `mainstay.io`, with their places and values, so that a
-//! key without an effect gets a warning. Each feature validates its own subdomain.
+//! key without an effect gets a warning. A feature with a subdomain validates the names in it.
 
 use serde_json::Value;
 
@@ -77,6 +77,13 @@ const CLUSTER_KEYS: [&str; 13] = [
     "traffic-split",
 ];
 
+/// The subdomains with the settings of a feature, each with the kind that they belong on.
+const SUBDOMAINS: [(&str, &[&str]); 2] =
+    [("canary", &["Deployment"]), ("replication", &["Service"])];
+
+/// The subdomains of keys that the cluster writes.
+const CLUSTER_SUBDOMAINS: [&str; 4] = ["daemonset", "local", "node", "trash.local"];
+
 /// The metadata of an object, and that of its pods.
 const PLACES: [&str; 3] =
     ["/metadata", "/spec/template/metadata", "/spec/jobTemplate/spec/template/metadata"];
@@ -90,15 +97,21 @@ pub(crate) fn warnings(manifest: &Value) -> Vec<(String, String)> {
         for (key, value) in
             manifest.pointer(place).and_then(|meta| meta[map].as_object()).into_iter().flatten()
         {
-            let Some(name) = key.strip_prefix("mainstay.io/") else { continue };
             let is_template = place != PLACES[0];
             // A kustomization copies its common annotations to pod templates.
-            if CLUSTER_KEYS.contains(&name)
-                || is_template && manifest["metadata"][map].get(key).is_some()
-            {
+            if is_template && manifest["metadata"][map].get(key).is_some() {
                 continue;
             }
-            let advice = advice(name, value, map, Some(kind).filter(|_| !is_template));
+            let kind = Some(kind).filter(|_| !is_template);
+            let advice = match key.split_once('/') {
+                Some(("mainstay.io", name)) if !CLUSTER_KEYS.contains(&name) => {
+                    advice(name, value, map, kind)
+                }
+                Some((domain, _)) => domain
+                    .strip_suffix(".mainstay.io")
+                    .and_then(|name| subdomain_advice(name, map, kind)),
+                None => None,
+            };
             found.extend(advice.map(|text| {
                 (format!("{}.{map}", place[1..].replace('/', ".")), format!("{key} {text}"))
             }));
@@ -107,14 +120,38 @@ pub(crate) fn warnings(manifest: &Value) -> Vec<(String, String)> {
     found
 }
 
+fn subdomain_advice(name: &str, map: &str, kind: Option<&str>) -> Option<String> {
+    match SUBDOMAINS.iter().find(|(own, _)| *own == name) {
+        _ if CLUSTER_SUBDOMAINS.contains(&name) => None,
+        Some((_, kinds))
+            if map == "annotations" && kind.is_some_and(|kind| kinds.contains(&kind)) =>
+        {
+            None
+        }
+        Some((_, kinds)) => Some(misplaced("annotations", kinds)),
+        None => {
+            let names = SUBDOMAINS.map(|(own, _)| own.to_owned());
+            Some(unknown(nearest(name, &names).map(|other| format!("{other}.mainstay.io"))))
+        }
+    }
+}
+
+fn unknown(nearest: Option<String>) -> String {
+    let hint = nearest.map(|other| format!(": did you mean {other}?"));
+    format!("is unknown and has no effect{}", hint.unwrap_or_default())
+}
+
+fn misplaced(map: &str, kinds: &[&str]) -> String {
+    let kinds = if kinds.is_empty() { "object".to_owned() } else { kinds.join(" or ") };
+    format!("has no effect here: put it in metadata.{map} of the {kinds}")
+}
+
 /// What is wrong with a key in a map of an object of `kind`, or else of a pod template.
 fn advice(name: &str, value: &Value, map: &str, kind: Option<&str>) -> Option<String> {
     let named = Vec::from_iter(KEYS.iter().filter(|key| key.name == name));
     let Some(first) = named.first() else {
         let names = KEYS.map(|key| key.name.to_owned());
-        let hint =
-            nearest(name, &names).map(|other| format!(": did you mean mainstay.io/{other}?"));
-        return Some(format!("is unknown and has no effect{}", hint.unwrap_or_default()));
+        return Some(unknown(nearest(name, &names).map(|other| format!("mainstay.io/{other}"))));
     };
     let fits = |key: &&&OwnKey| {
         key.maps.contains(&map)
@@ -123,12 +160,8 @@ fn advice(name: &str, value: &Value, map: &str, kind: Option<&str>) -> Option<St
             })
     };
     let Some(key) = named.iter().find(fits) else {
-        let kinds = Vec::from_iter(named.iter().flat_map(|key| key.kinds).copied()).join(" or ");
-        let kinds = if kinds.is_empty() { "object" } else { &kinds };
-        return Some(format!(
-            "has no effect here: put it in metadata.{} of the {kinds}",
-            first.maps[0]
-        ));
+        let kinds = Vec::from_iter(named.iter().flat_map(|key| key.kinds).copied());
+        return Some(misplaced(first.maps[0], &kinds));
     };
     let is_valid = key.values.is_empty() || key.values.iter().any(|one| value == one);
     (!is_valid).then(|| format!("must be {}, not {value}", key.values.join(" or ")))
@@ -154,5 +187,17 @@ mod tests {
                 "mainstay.io/canary has no effect here: put it in metadata.annotations of the Deployment",
             ]
         );
+    }
+
+    #[test]
+    fn settings_in_a_subdomain_belong_on_the_kind_of_their_feature() {
+        let warning = |kind: &str, key: &str| {
+            let manifest = json!({ "kind": kind, "metadata": { "annotations": { key: "1" } } });
+            warnings(&manifest).pop().map(|(_, message)| message).unwrap_or_default()
+        };
+        assert_eq!(warning("Deployment", "canary.mainstay.io/replicas"), "");
+        assert_eq!(warning("Secret", "local.mainstay.io/created-by"), "");
+        assert!(warning("Deployment", "replication.mainstay.io/port").ends_with("of the Service"));
+        assert!(warning("Deployment", "canery.mainstay.io/job").ends_with("canary.mainstay.io?"));
     }
 }

@@ -195,6 +195,40 @@ fn vet_does_not_call_an_unread_repository_fine() {
 }
 
 #[test]
+fn chart_limits_count_only_what_helm_loads_and_are_checked_first() {
+    let Some(helm) = tool("helm/bin", "helm") else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let vet = |files: &[(&str, &str)]| {
+        write(dir.path(), files);
+        // The limits also apply to files that are committed.
+        for args in [&["init", "-q"][..], &["add", "."], &["commit", "-q", "-m", "files"]] {
+            let mut git = Command::new("git");
+            git.args(["-c", "user.name=T", "-c", "user.email=t@example.org"]).args(args);
+            assert!(git.current_dir(dir.path()).status().unwrap().success());
+        }
+        let mut vet = Command::new(env!("CARGO_BIN_EXE_mainstay"));
+        vet.args(["vet", "--release-name", "app"])
+            .env("PATH", helm.parent().unwrap())
+            .arg(dir.path());
+        text(&vet.output().unwrap())
+    };
+    let template = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}";
+    let chart = [
+        ("Chart.yaml", "{apiVersion: v2, name: app, version: 1.0.0}"),
+        ("templates/a.yaml", template),
+        ("img/demo.gif", &" ".repeat(6 << 20)),
+    ];
+    let printed = vet(&chart);
+    assert_has(&printed, "img/demo.gif");
+    assert_has(&printed, "add it to .helmignore");
+    assert_has(&vet(&[(".helmignore", "img/")]), "no problems");
+
+    let names = Vec::from_iter((0..20_001).map(|number| format!("files/{number}")));
+    let many = Vec::from_iter(names.iter().map(|name| (name.as_str(), "")));
+    assert_has(&vet(&many), "the chart has more than 20000: list some in .helmignore");
+}
+
+#[test]
 fn rollout_undo_restores_a_value_among_many_comments() {
     let Some(cluster) = Cluster::up(1) else { return };
     cluster.install(&[]).unwrap();

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use delivery::{admit, release_hooks::record_owner};
-use git::{DirectoryId, Limits, Reader};
+use git::{BlobId, DirectoryId, Limits, Reader};
 use helm::{Capabilities, Credentials, Directories, Mode, Session};
 use k8s_openapi::api::core::v1::Secret;
 use model::{CommitId, GroupKind, Key, Object, Problem, Seal};
 use render::{
     Manifests, RemoteBase,
-    helm::{Release, ReleaseResult},
+    helm::{HELM_IGNORE_FILE, HelmIgnore, Release, ReleaseResult, join},
 };
 use sops::Keyring;
 use state::DesiredObject;
@@ -131,6 +131,8 @@ pub(super) struct CommitDirectories<'a> {
     bases: &'a RemoteBases,
     /// Many releases may share one chart.
     listings: BTreeMap<String, BTreeMap<String, String>>,
+    /// The listed files. Finding one by its path would read its whole directory again.
+    blobs: BTreeMap<String, BlobId>,
     /// The directories that were asked for.
     asked: BTreeSet<String>,
     /// The first error of Git.
@@ -139,7 +141,15 @@ pub(super) struct CommitDirectories<'a> {
 
 impl<'a> CommitDirectories<'a> {
     pub(super) fn new(reader: &'a Reader, commit: &'a CommitId, bases: &'a RemoteBases) -> Self {
-        Self { reader, commit, bases, listings: [].into(), asked: [].into(), failed: None }
+        Self {
+            reader,
+            commit,
+            bases,
+            listings: [].into(),
+            blobs: [].into(),
+            asked: [].into(),
+            failed: None,
+        }
     }
 
     /// The directories of the commit that were asked for, each with its ID.
@@ -182,19 +192,27 @@ impl Directories for CommitDirectories<'_> {
         })?;
         // Charts often link their documentation, which no template reads.
         let is_documentation = |file: &str| file.ends_with(".md") || file.ends_with("LICENSE");
-        if let Some(problem) =
-            found.problems.iter().find(|problem| !is_documentation(&problem.file))
-        {
-            return Err(problem.to_string());
+        let inner =
+            |path: &str| path.get(skipped..).unwrap_or_default().trim_start_matches('/').to_owned();
+        let rules =
+            HelmIgnore::parse(&self.read(&join(directory, HELM_IGNORE_FILE))?.unwrap_or_default());
+        let is_unread =
+            |file: &str| is_documentation(file) || !file.is_empty() && rules.excludes(&inner(file));
+        if let Some(problem) = found.problems.iter().find(|problem| !is_unread(&problem.file)) {
+            return Err(problem.to_string().replace(render::IGNORE_FILE, HELM_IGNORE_FILE));
         }
-        let entry = |file: git::File| {
-            (file.path[skipped..].trim_start_matches('/').to_owned(), file.blob.to_string())
-        };
-        let listing = found.files.into_iter().map(entry).collect();
+        self.blobs.extend(
+            found.files.iter().map(|file| (join(directory, &inner(&file.path)), file.blob)),
+        );
+        let listing =
+            found.files.iter().map(|file| (inner(&file.path), file.blob.to_string())).collect();
         Ok(self.listings.entry(directory.to_owned()).or_insert(listing).clone())
     }
 
     fn read(&mut self, path: &str) -> Result<Option<Vec<u8>>, String> {
-        self.at(path, Reader::read_path)
+        match self.blobs.get(path).copied() {
+            Some(blob) => self.at(path, |reader, _, _| reader.read(blob).map(Some)),
+            None => self.at(path, Reader::read_path),
+        }
     }
 }

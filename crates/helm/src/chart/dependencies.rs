@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use render::helm::{CHART_FILE, ChartSource, Release, RemoteChart, VALUES_FILE, join, resolve};
+use render::helm::{
+    CHART_FILE, ChartSource, HELM_IGNORE_FILE, HelmIgnore, Release, RemoteChart, VALUES_FILE, join,
+    resolve,
+};
 
-use super::{Chart, DEPTH_MAX, Dependency, Directories, Metadata};
+use super::{Chart, DEPTH_MAX, Dependency, Directories, FILES_MAX, Metadata};
 use crate::{
     failure::Failure,
     fetch::{Downloads, VersionRange},
@@ -69,9 +72,19 @@ impl Loader<'_, '_> {
         if depth > DEPTH_MAX {
             return Err(format!("the dependencies of {directory} form a cycle, or are nested more than {DEPTH_MAX} levels deep").into());
         }
-        let listing = self.files.list(directory)?;
+        let mut listing = self.files.list(directory)?;
         if !listing.contains_key(CHART_FILE) {
             return Err(format!("dependency {} not found", join(directory, CHART_FILE)).into());
+        }
+        let rules = self.files.read(&join(directory, HELM_IGNORE_FILE))?.unwrap_or_default();
+        let rules = HelmIgnore::parse(&rules);
+        listing.retain(|path, _| !rules.excludes(path));
+        if self.chart.files.len() + listing.len() > FILES_MAX {
+            let why = format!(
+                "with the {} files of {directory:?}, the chart has more than {FILES_MAX}: list some in {HELM_IGNORE_FILE}",
+                listing.len()
+            );
+            return Err(why.into());
         }
         for path in listing.into_keys() {
             let content = self.files.read(&join(directory, &path))?.unwrap_or_default();

@@ -263,7 +263,8 @@ impl<'a> Session<'a> {
         let stored = match (stored, self.mode) {
             (Some(stored), _) => stored,
             (None, Mode::Apply) => record.store(&entry, &revision)?,
-            (None, Mode::Preview) => Vec::new(),
+            // A preview must fail where the commit would: on the size.
+            (None, Mode::Preview) => record.store(&entry, &revision).map(|_| Vec::new())?,
         };
         if let Some(key) = &key {
             for field in &revision.sealed {

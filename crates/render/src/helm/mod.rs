@@ -4,11 +4,13 @@
 //! to [`Files::release`](crate::Files::release). The crate `helm` answers with a
 //! [`RenderedRelease`]. Never here: running Helm, downloads, decryption.
 
+mod ignore;
 mod origin;
 mod values;
 
 use std::{collections::BTreeSet, sync::Arc};
 
+pub use ignore::{HELM_IGNORE_FILE, HelmIgnore};
 use k8s_openapi::api::core::v1::Secret;
 use kinds::helm::{RECORD_NAMESPACE, ReleaseRevision};
 use model::{Key, Problem};
