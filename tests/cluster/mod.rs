@@ -5,6 +5,7 @@
 mod backup;
 pub(crate) mod canary;
 mod client;
+mod clocks;
 mod drill;
 mod fencing;
 mod gateway;

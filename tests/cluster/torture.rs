@@ -5,8 +5,6 @@
 
 use std::{
     env, fs,
-    os::unix::fs::FileExt,
-    process::Command,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -15,6 +13,7 @@ use k8s_openapi::jiff::SignedDuration;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
 use super::{
+    clocks::{own_clocks, set_clock},
     members::STEADY,
     storage::config_map,
     traffic::Traffic,
@@ -129,24 +128,6 @@ fn fill_disk(w: &World, node: u8, traffic: &Traffic) {
     fs::remove_file(filler).unwrap();
 }
 
-fn set_clock(w: &World, node: u8, seconds: i64) {
-    let mut options = fs::File::options();
-    let file = options.write(true).create(true).open(w.path(&format!("clock{node}"))).unwrap();
-    file.write_all_at(&seconds.to_ne_bytes(), 0).unwrap();
-}
-
-/// Gives the programs of each node a clock that [`set_clock`] sets.
-fn own_clocks(w: &World) {
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/clock.c");
-    let library = w.path("clock.so");
-    run(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library));
-    for node in SERVERS {
-        set_clock(w, node, 0);
-        let file = w.path(&format!("clock{node}"));
-        w.set_environment(node, &format!("LD_PRELOAD={library:?} CLOCK_FILE={file:?}"));
-    }
-}
-
 /// Guards against lost or duplicated writes, stale reads, missed watch events, container restarts
 /// and servers that do not recover.
 #[test]
@@ -158,7 +139,7 @@ fn clients_see_a_consistent_history_under_server_faults() {
     let time = time.parse::<SignedDuration>().expect("a time such as 30m").unsigned_abs();
     let seed = env::var("MAINSTAY_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut rng = StdRng::seed_from_u64(seed);
-    own_clocks(&w);
+    own_clocks(&w, &SERVERS);
     w.servers(3, STEADY);
     w.agents(&SERVERS);
     // Pods of a StatefulSet are the first that a node stops when it believes that it is cut off.

@@ -88,6 +88,8 @@ fn bootstrap_creates_a_cluster_that_syncs_the_repository() {
     let (output, code) = bootstrap(&url);
     assert!(code == Some(0) && output.starts_with("nothing to do"), "{code:?}: {output}");
     assert_eq!(git(&repository, &["rev-list", "--count", "main"]), "2");
+    let (output, code) = mainstay(&["bootstrap", &url, "--dir", &server_dir, "--username", "ci"]);
+    assert!(code == Some(2) && output.contains("another `source.username`"), "{code:?}: {output}");
     let (output, code) = bootstrap("https://git.example.org/other.git");
     assert!(code == Some(2) && output.contains("follows http://127.0.0.1"), "{code:?}: {output}");
 
@@ -100,6 +102,35 @@ fn bootstrap_creates_a_cluster_that_syncs_the_repository() {
     let _stops = Stops(&other);
     assert!(code == Some(0) && output.contains("nothing was committed"), "{code:?}: {output}");
     assert_eq!(git(&repository, &["rev-list", "--count", "main"]), "2");
+}
+
+#[test]
+fn init_warns_about_a_repository_that_it_cannot_read() {
+    let dir = tempfile::tempdir().unwrap();
+    git(dir.path(), &["init", "--quiet", "--bare", "--initial-branch", "main", "repo.git"]);
+    let http = HttpServer::start(dir.path(), Some("ci:secret"));
+    let password = dir.path().join("password");
+    fs::write(&password, "\u{feff}secret\r\n").unwrap();
+    let credentials = ["--username", "ci", "--password-file", password.to_str().unwrap()];
+    for (name, flags) in [("without", &[][..]), ("with", &credentials)] {
+        let (own, config) =
+            (dir.path().join(name).to_str().unwrap().to_owned(), config(dir.path()));
+        let init = [
+            "init",
+            "--source",
+            &http.url("repo.git"),
+            "--dir",
+            &own,
+            "--config",
+            &config,
+            "--detach",
+        ];
+        let (output, code) = mainstay(&[&init[..], flags].concat());
+        let _stops = Stops(&own);
+        assert_eq!(code, Some(0), "{output}");
+        assert_eq!(output.contains("warning: nothing is deployed"), flags.is_empty(), "{output}");
+        assert_eq!(output.contains("--password-file"), flags.is_empty(), "{output}");
+    }
 }
 
 /// Without the two keys that ssh needs, bootstrap names them and creates nothing.

@@ -6,11 +6,12 @@ use std::{io::ErrorKind, net::IpAddr, path::Path, time::Duration};
 use agent_core::{
     node_manager::Event,
     node_status::{
-        faults::{CHECK_EVERY, NodeFault},
-        firewall,
+        faults::{CHECK_EVERY, NodeFault, RUNTIME_READY},
+        firewall::{self, PodBridge},
     },
 };
-use serde_json::Value;
+use model::Cidr;
+use serde_json::{Value, json};
 use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
@@ -18,6 +19,7 @@ use crate::{
     network,
     options::Options,
     runtime::{docker::DockerRuntime, engine::ContainerService},
+    session::servers::Servers,
 };
 
 /// The time within which Docker or a tool must answer.
@@ -68,9 +70,7 @@ impl Checker {
                 NodeFault::RuntimeUnavailable => self.runtime().await,
                 NodeFault::DirectoryNotWritable => directory(&self.options.dir).await,
                 NodeFault::AddressLost => self.address(),
-                NodeFault::HostFirewall => {
-                    firewall_problem(&self.options.bridge).await.map_or(Ok(()), Err)
-                }
+                NodeFault::HostFirewall => self.firewall().await,
                 // The Service proxy reports it.
                 NodeFault::RulesNotProgrammed => return,
             };
@@ -85,10 +85,13 @@ impl Checker {
         if let Ok(attached) = network::attached_pods() {
             self.sender.send(Event::AttachedPods(attached)).await.ok();
         }
-        Err(format!(
-            "Docker does not answer at {}: see `systemctl status docker`",
-            self.options.docker.display()
-        ))
+        Err(runtime_problem(&self.options))
+    }
+
+    async fn firewall(&self) -> Result<(), String> {
+        let name = self.options.bridge.as_str();
+        let Some(pods) = pod_range(name) else { return Ok(()) };
+        firewall_problem(&Netns::own(), PodBridge { name, pods }).await.map_or(Ok(()), Err)
     }
 
     fn address(&self) -> Result<(), String> {
@@ -118,20 +121,46 @@ async fn directory(dir: &Path) -> Result<(), String> {
     }
 }
 
-/// `None` also on a host without `nft`, which then has loaded no such chain.
-async fn firewall_problem(bridge: &str) -> Option<String> {
-    for chain in firewall::dropping_chains(&nft_list(&["chains"]).await?) {
-        let [family, table, name] = &chain.path;
-        if let Some(problem) =
-            chain.problem(&nft_list(&["chain", family, table, name]).await?, bridge)
-        {
-            return Some(problem);
-        }
-    }
-    None
+/// The addresses of the pods on a bridge; `None` while it has no address.
+fn pod_range(bridge: &str) -> Option<Cidr> {
+    let mut interfaces =
+        nix::ifaddrs::getifaddrs().ok()?.filter(|one| one.interface_name == bridge);
+    interfaces.find_map(|one| {
+        let mask = u32::from(one.netmask?.as_sockaddr_in()?.ip());
+        Some(Cidr::around(one.address?.as_sockaddr_in()?.ip(), mask.count_ones().try_into().ok()?))
+    })
 }
 
-async fn nft_list(what: &[&str]) -> Option<Value> {
-    let text = run(&Netns::own(), "nft", &[&["-j", "list"], what].concat(), "", ANSWER_MAX).await;
+/// `None` also on a host without `nft`, which then has loaded no such chain.
+pub(crate) async fn firewall_problem(netns: &Netns, bridge: PodBridge<'_>) -> Option<String> {
+    let (chains, mut problems) = (nft_list(netns, &["chains"]).await?, Vec::new());
+    for [family, table] in firewall::foreign_tables(&chains) {
+        let listing = nft_list(netns, &["table", family, table]).await;
+        problems.extend(listing.iter().flat_map(|listing| firewall::problems(listing, bridge)));
+    }
+    (!problems.is_empty()).then(|| problems.join("; "))
+}
+
+/// The elements of named sets are left out: a block list may have millions.
+async fn nft_list(netns: &Netns, what: &[&str]) -> Option<Value> {
+    let text = run(netns, "nft", &[&["-j", "-t", "list"], what].concat(), "", ANSWER_MAX).await;
     serde_json::from_str(&text.ok()?).ok()
+}
+
+/// Tells the servers why an agent has no session: it waits for the container runtime.
+pub(crate) async fn report_waiting_for_runtime(servers: &Servers, options: &Options) {
+    let condition = json!({
+        "type": RUNTIME_READY, "status": "False", "reason": "WaitingForRuntime",
+        "message": runtime_problem(options),
+    });
+    let path = format!("/api/v1/nodes/{}/status", options.node);
+    if let Err(error) =
+        servers.patch(&path, &json!({ "status": { "conditions": [condition] } })).await
+    {
+        tracing::debug!(event = "missing runtime not reported", %error);
+    }
+}
+
+fn runtime_problem(options: &Options) -> String {
+    format!("Docker does not answer at {}: see `systemctl status docker`", options.docker.display())
 }

@@ -154,7 +154,8 @@ pub fn start<E: ContainerEngine>(
 ) -> (PodsHandle<E>, mpsc::Receiver<Observation>, JoinHandle<()>) {
     let (requests, inbox) = mpsc::channel(REQUESTS);
     let (outbox, observations) = mpsc::channel(OBSERVATIONS);
-    let (pods, first) = Pods::new(settings);
+    let (mut pods, first) = Pods::new(settings);
+    pods.allocate_after(runtime.last_address().load());
     let driver = Driver {
         runtime: runtime.clone(),
         pods,
@@ -232,7 +233,11 @@ impl<E: ContainerEngine> Driver<E> {
             );
         }
         for event in step.map(Event::ClockSet).into_iter().chain([event]) {
+            let before = self.pods.last_address();
             let effects = self.pods.apply(event, self.clocks.now);
+            if let Some(address) = self.pods.last_address().filter(|new| Some(*new) != before) {
+                self.runtime.last_address().store(address);
+            }
             self.begin(effects);
         }
     }

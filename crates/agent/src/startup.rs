@@ -1,6 +1,6 @@
 //! Starts the parts of an agent, and controls the running agent.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use agent_core::{
     DesiredState,
@@ -139,8 +139,11 @@ impl Agent {
         let port = listener.local_addr().map_or(options.listen.port(), |a| a.port());
 
         let (servers, known_servers) = watch::channel(options.servers.clone());
-        let docker = wait_for_docker(&options, &stop).await?;
         let api_servers = Servers::new(api_tls.clone(), known_servers.clone());
+        let docker = tokio::select! {
+            docker = wait_for_docker(&options, &stop) => docker?,
+            never = report_missing_docker(&api_servers, &options) => match never {},
+        };
         let readers = Readers::new(api_servers.clone(), options.node.clone());
         let (reports, outbox) = mpsc::channel(REPORTS_MAX);
         let path = options.replication_logs().display().to_string();
@@ -362,6 +365,15 @@ impl Tls {
             api: pki::client(&ca, &issued, ALPN_HTTP[1])?,
             serve: pki::server(&ca, &issued, &[ALPN_HTTP[1]])?,
         })
+    }
+}
+
+/// The report is repeated, because the servers reset the conditions of a node without a session.
+async fn report_missing_docker(servers: &Servers, options: &Options) -> Infallible {
+    const EVERY: Duration = Duration::from_secs(5);
+    loop {
+        tokio::time::sleep(EVERY).await;
+        crate::host_checks::report_waiting_for_runtime(servers, options).await;
     }
 }
 

@@ -16,6 +16,7 @@ pub mod host;
 pub mod join;
 pub mod metrics;
 pub mod renewal;
+pub mod server_address;
 pub mod server_files;
 
 pub use error::Error;

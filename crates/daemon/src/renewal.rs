@@ -8,8 +8,12 @@ use server::{JoinResponse, PKI, RenewRequest};
 
 use crate::{error::Error, host, join::client::JoinClient};
 
-/// Longest time between two checks of the certificate, in seconds.
-const CHECK_SECONDS_MAX: u64 = 86_400;
+/// Longest time between two checks of the certificate, in seconds: the clock may be corrected at
+/// any time.
+const CHECK_SECONDS_MAX: u64 = 20;
+
+/// The name of the keys that the last renewal has replaced.
+const PREVIOUS: &str = "node-previous";
 
 /// Seconds until a failed renewal is retried: the certificate has weeks left, and all nodes may
 /// retry concurrently.
@@ -24,7 +28,10 @@ pub async fn run(dir: &Path, agent: &Agent) {
     let (keys, mut roots) = (KeyFiles::new(dir.join(PKI)), agent.roots());
     loop {
         let wanted = roots.borrow_and_update().clone();
-        let pause = match trust_roots(&keys, &wanted, agent).and_then(|()| due_in(&keys, &wanted)) {
+        let due = trust_roots(&keys, &wanted, agent)
+            .and_then(|()| undo_premature_renewal(&keys, agent))
+            .and_then(|()| due_in(&keys, &wanted));
+        let pause = match due {
             Ok(due) if !due.is_zero() => due.min(Duration::from_secs(CHECK_SECONDS_MAX)),
             Ok(_) => match renew(&keys, agent).await {
                 Ok(()) => RECHECK,
@@ -64,6 +71,26 @@ fn trust_roots(keys: &KeyFiles, roots: &str, agent: &Agent) -> Result<(), Error>
     Ok(())
 }
 
+/// Goes back to the previous certificate if the current one was issued while the clocks were ahead.
+/// No server accepts that one after their correction, not even for a renewal.
+fn undo_premature_renewal(keys: &KeyFiles, agent: &Agent) -> Result<(), Error> {
+    let now = host::now();
+    if !keys.has(PREVIOUS) || Validity::of(&keys.issued("node")?.certificate)?.from <= now {
+        return Ok(());
+    }
+    let previous = keys.issued(PREVIOUS)?;
+    let Validity { from, until } = Validity::of(&previous.certificate)?;
+    let roots = pki::split_roots(&keys.ca_certificate()?);
+    let is_trusted =
+        roots.iter().any(|ca| pki::has_signed(ca, &previous.certificate).unwrap_or(false));
+    if is_trusted && (from..until).contains(&now) {
+        keys.replace_issued("node", &previous)?;
+        agent.reload_keys()?;
+        tracing::warn!(event = "certificate not valid yet", "using the previous certificate again");
+    }
+    Ok(())
+}
+
 /// The time until the certificate is due for renewal; zero if it was not signed by the first CA of
 /// `roots`.
 fn due_in(keys: &KeyFiles, roots: &str) -> Result<Duration, Error> {
@@ -87,6 +114,7 @@ async fn renew(keys: &KeyFiles, agent: &Agent) -> Result<(), Error> {
         match server.post::<JoinResponse>("/mainstay/v1/renew", &body).await {
             Ok(answer) => {
                 let issued = CertifiedKey { certificate: answer.certificate, key: request.key };
+                keys.replace_issued(PREVIOUS, &old)?;
                 keys.replace_issued("node", &issued)?;
                 agent.reload_keys()?;
                 tracing::info!(event = "certificate renewed", server = address);

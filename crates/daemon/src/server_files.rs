@@ -56,6 +56,9 @@ pub fn certificate_names(config: &ServerConfig) -> Result<Vec<String>, Error> {
 
 /// Writes a server's configuration.
 pub fn write_config(dir: &Path, config: &ServerConfig) -> Result<(), Error> {
+    if config.advertise.is_none() && config.listen.ip().is_unspecified() {
+        crate::server_address::record_detected(dir, advertised(config).ip())?;
+    }
     let mut config = config.clone();
     config.advertise = Some(advertised(&config));
     let text = serde_yaml::to_string(&config)?;

@@ -13,7 +13,7 @@ use k8s_openapi::api::{
 };
 use kinds::{
     Commit, CommitState, CommitStatus, GitSource, RevertState, RolloutState, UnpushedCommits,
-    node_fault::casts_doubt_on_pods,
+    node_fault::casting_doubt,
 };
 use model::{CommitId, CommitName, GroupKind, Key, Object, Timestamp};
 use state::{Change, Command, Head, OutboxItem, View};
@@ -21,15 +21,11 @@ use state::{Change, Command, Head, OutboxItem, View};
 use crate::{
     blocked, canaries, commit_conditions, commit_timings, failure,
     failure::{PROBLEMS_MAX, RevertOutcome},
-    health::{NODE_FAULT, health_summary, is_current, unconfirmed},
+    health::{AWAY_SECONDS, NODE_FAULT, health_summary, is_current, unconfirmed},
     key_of, restart, rollout, rollout_status,
     rollout_status::{Unready, with_more},
     stopped, unpushed,
 };
-
-/// Seconds for which a workload may be unavailable before the applied commit counts as degraded. A
-/// replaced pod is ready by then, so Git does not get a note for every restart.
-const AWAY_SECONDS: i64 = 30;
 
 /// Maximum number of commits of the main source that State keeps, which limits what `history` and
 /// `kubectl get commits` can show. Git keeps all of them.
@@ -66,8 +62,8 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if change.key.is::<GitSource>() && change.new.is_none() {
         return keys_of(view, &change.key.name);
     }
-    let [old, new] =
-        [&change.old, &change.new].map(|node| casts_doubt_on_pods(node.as_ref()?.view()?));
+    let [old, new] = [&change.old, &change.new]
+        .map(|node| Vec::from_iter(node.iter().filter_map(Object::view).flat_map(casting_doubt)));
     let silent = change.key.is::<Event>()
         || change.key.is::<Lease>()
         || change.key.is::<Node>() && old == new;

@@ -9,10 +9,10 @@ use health::Shortfall;
 pub(crate) use health::{has_pods, newest_pods};
 use k8s_openapi::api::{
     apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
-    core::v1::{Node, Pod},
+    core::v1::Pod,
 };
-use kinds::{HookPhase, node_fault::casts_doubt_on_pods, order};
-use model::{Key, NodeName, Object, Problem, Timestamp};
+use kinds::{HookPhase, order};
+use model::{Key, Object, Problem, Timestamp};
 use state::{Ending, Origin, View};
 
 /// The pods of a workload's newest version.
@@ -108,7 +108,8 @@ pub(crate) fn health_summary(view: &View, source: &str) -> HealthSummary {
             problem: Problem { file, line, message, ..Problem::default() },
         });
     }
-    add_unreachable(view, source, &mut summary.waiting);
+    skip_grace(view, source, &mut summary.waiting);
+    add_doubted(view, source, &mut summary.waiting);
     summary
 }
 
@@ -116,30 +117,44 @@ pub(crate) fn health_summary(view: &View, source: &str) -> HealthSummary {
 /// the fault of a commit.
 pub(crate) const NODE_FAULT: &str = "NodeFault";
 
-fn add_unreachable(view: &View, source: &str, waiting: &mut Vec<Waiting>) {
+/// Seconds for which a workload may be unavailable before the applied commit counts as degraded. A
+/// replaced pod is ready by then, so Git does not get a note for every restart.
+pub(crate) const AWAY_SECONDS: i64 = 30;
+
+/// The object of a source that a pod belongs to.
+fn owner_in<'a>(view: &'a View, source: &str, pod: &'a Object) -> Option<(&'a Key, &'a Origin)> {
+    let mut owners = std::iter::successors(Some(pod), |one| health::controller(view, one)).take(4);
+    owners.find_map(|one| Some((one.key(), view.origin_in(source, one.key())?)))
+}
+
+/// Adds the workloads that have a ready pod on a node with a fault.
+fn add_doubted(view: &View, source: &str, waiting: &mut Vec<Waiting>) {
     let mut known = BTreeSet::from_iter(waiting.iter().map(|one| one.key.clone()));
-    for (node, typed) in view.list::<Node>(None) {
-        let Some(fault) = casts_doubt_on_pods(typed) else { continue };
-        let (name, text) = (&node.key().name, fault.message.as_deref().unwrap_or_default());
-        for pod in
-            view.pods_on(&NodeName::new(name)).filter(|pod| pod.view().is_some_and(pods::is_ready))
-        {
-            let mut owners =
-                std::iter::successors(Some(pod), |one| health::controller(view, one)).take(4);
-            if let Some((key, origin)) =
-                owners.find_map(|one| Some((one.key(), view.origin_in(source, one.key())?)))
-                && known.insert(key.clone())
-            {
-                let (file, line, message) =
-                    (origin.file.clone(), origin.line, format!("{key}: on node {name}, {text}"));
-                waiting.push(Waiting {
-                    key: key.clone(),
-                    failed: false,
-                    reason: NODE_FAULT.to_owned(),
-                    away_since: fault.last_transition_time.as_ref().map(Timestamp::from),
-                    problem: Problem { file, line, message, ..Problem::default() },
-                });
-            }
+    for (node, doubt) in health::doubted_nodes(view) {
+        let ready = view.pods_on(&node).filter(|pod| pod.view().is_some_and(pods::is_ready));
+        let owners = ready.filter_map(|pod| owner_in(view, source, pod));
+        for (key, origin) in owners.filter(|(key, _)| known.insert((*key).clone())) {
+            let (file, line) = (origin.file.clone(), origin.line);
+            let message = format!("{key}: {}", doubt.message);
+            waiting.push(Waiting {
+                key: key.clone(),
+                failed: false,
+                reason: NODE_FAULT.to_owned(),
+                away_since: doubt.since,
+                problem: Problem { file, line, message, ..Problem::default() },
+            });
+        }
+    }
+}
+
+/// A workload that an unreachable node has taken down gets no grace period: noticing the node took
+/// longer than that.
+fn skip_grace(view: &View, source: &str, waiting: &mut [Waiting]) {
+    for (node, noticed_at) in health::unreachable_nodes(view) {
+        let owners = view.pods_on(&node).filter_map(|pod| owner_in(view, source, pod));
+        let keys = BTreeSet::from_iter(owners.map(|(key, _)| key));
+        for one in waiting.iter_mut().filter(|one| keys.contains(&one.key)) {
+            one.away_since = one.away_since.min(Some(noticed_at.plus_seconds(-AWAY_SECONDS)));
         }
     }
 }

@@ -75,7 +75,7 @@ pub use tree::{
     Files, Limits, PATH_BYTES_MAX, TREE_DEPTH_MAX,
 };
 pub use verify::{Keys, SIGNED_COMMITS_MAX, SigningKey, public_key};
-pub use worktree::Worktree;
+pub use worktree::{Selector, Worktree};
 
 /// The ref with mainstay's notes on commits of the tracked branch (`git log
 /// --show-notes=mainstay`).

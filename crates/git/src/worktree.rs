@@ -3,9 +3,12 @@
 //!
 //! New objects are kept in memory: the index and the objects of the repository do not change.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
-use git2::{ErrorCode, IndexAddOption, Oid, Repository, RepositoryInitOptions};
+use git2::{
+    Commit, ErrorCode, Index, IndexAddOption, IndexEntry, Oid, Repository, RepositoryInitOptions,
+    Tree,
+};
 use model::CommitId;
 use tempfile::TempDir;
 
@@ -13,7 +16,8 @@ use super::{
     commit::Person,
     error::{Error, Result},
     mirror::{Reader, commit_id, find_commit},
-    receive::pack,
+    receive::{PUSH_BYTES_MAX, pack},
+    tree::{COMMIT_BYTES_MAX, FILE_BYTES_MAX},
 };
 
 /// A higher priority than the backends of the disk (loose objects have 1, packs 2), so that nothing
@@ -22,6 +26,11 @@ const MEMORY_PRIORITY: i32 = 1000;
 
 /// The message of a commit that holds the working tree.
 const MESSAGE: &str = "Working tree\n";
+
+/// Selects among the paths of a working tree. The function reads a small file, and returns nothing
+/// for any other path.
+pub type Selector<'a> =
+    dyn Fn(&BTreeSet<String>, &dyn Fn(&str) -> Vec<u8>) -> BTreeSet<String> + 'a;
 
 /// A user's working tree.
 pub struct Worktree {
@@ -73,15 +82,16 @@ impl Worktree {
         Some(commit_id(object.peel_to_commit().ok()?.id()))
     }
 
-    /// Creates a commit of the working tree on top of the checked-out commit, with all files that
-    /// `git add --all` would stage. Returns the checked-out commit if no file differs.
-    pub fn draft(&self, who: &Person) -> Result<CommitId> {
-        let tree = self.tree()?;
+    /// Creates a commit of the working tree on top of the checked-out commit, with those
+    /// changes that `git add --all` would stage and that `select` returns; other files are not
+    /// read. Returns the checked-out commit if there are none.
+    pub fn draft(&self, who: &Person, select: &Selector<'_>) -> Result<CommitId> {
         let head = match self.repo.head() {
             Ok(head) => Some(head.peel_to_commit()?),
             Err(cause) if cause.code() == ErrorCode::UnbornBranch => None,
             Err(cause) => return Err(cause.into()),
         };
+        let tree = self.tree(head.as_ref().map(Commit::tree).transpose()?.as_ref(), select)?;
         if let Some(head) = head.as_ref().filter(|head| head.tree_id() == tree) {
             return Ok(commit_id(head.id()));
         }
@@ -90,20 +100,59 @@ impl Worktree {
         Ok(commit_id(self.repo.commit(None, &who, &who, MESSAGE, &tree, &parents)?))
     }
 
-    fn tree(&self) -> Result<Oid> {
+    fn tree(&self, head: Option<&Tree<'_>>, select: &Selector<'_>) -> Result<Oid> {
         let unusable = |reason: &str| Error::Argument {
             what: self.repo.path().display().to_string(),
             reason: reason.to_owned(),
         };
-        if self.repo.is_bare() {
+        let Some(top) = self.repo.workdir() else {
             return Err(unusable("it has no working tree; specify a revision"));
-        }
+        };
         let mut index = self.repo.index()?;
         if index.has_conflicts() {
             return Err(unusable("its working tree has conflicts; resolve them first"));
         }
-        index.add_all(["*"], IndexAddOption::DEFAULT, None)?;
+        let mut paths = BTreeSet::from_iter(
+            index.iter().map(|one| String::from_utf8_lossy(&one.path).into_owned()),
+        );
+        let mut changed = Vec::new();
+        stage(&mut index, |path| {
+            changed.push(path.to_owned());
+            false
+        })?;
+        paths.extend(changed.iter().cloned());
+        let selected = select(&paths, &|path| small_file(&top.join(path)));
+        // Deletions and links have no content, and rendering reports links.
+        let is_wanted =
+            |path: &str| selected.contains(path) || file_bytes(&top.join(path)).is_none();
+        check_sizes(top, changed.iter().filter(|path| selected.contains(*path)))?;
+        stage(&mut index, is_wanted)?;
+        self.unstage(&mut index, head, is_wanted)?;
         Ok(index.write_tree()?)
+    }
+
+    /// Undoes the changes that the user has staged in other files.
+    fn unstage(
+        &self,
+        index: &mut Index,
+        head: Option<&Tree<'_>>,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<()> {
+        for delta in self.repo.diff_tree_to_index(head, Some(index), None)?.deltas() {
+            let path = delta.new_file().path().filter(|path| !is_wanted(&path.to_string_lossy()));
+            let Some((path, staged)) = path.and_then(|at| Some((at, index.get_path(at, 0)?)))
+            else {
+                continue;
+            };
+            let old = delta.old_file();
+            match old.exists() {
+                true => {
+                    index.add(&IndexEntry { id: old.id(), mode: old.mode().into(), ..staged })?
+                }
+                false => index.remove(path, 0)?,
+            }
+        }
+        Ok(())
     }
 
     /// Reads the commits of the repository, including those of [`draft`](Self::draft).
@@ -119,5 +168,39 @@ impl Worktree {
     /// Packs all objects reachable from `new` but not from `old`.
     pub fn pack(&self, old: Option<&CommitId>, new: &CommitId) -> Result<Vec<u8>> {
         pack(&self.repo, old, new)
+    }
+}
+
+/// Stages the changed files that `is_wanted` accepts.
+fn stage(index: &mut Index, mut is_wanted: impl FnMut(&str) -> bool) -> Result<()> {
+    let mut skips = |path: &Path, _: &[u8]| i32::from(!is_wanted(&path.to_string_lossy()));
+    Ok(index.add_all(["*"], IndexAddOption::DEFAULT, Some(&mut skips))?)
+}
+
+/// The size of a regular file.
+fn file_bytes(path: &Path) -> Option<u64> {
+    path.symlink_metadata().ok().filter(|found| found.is_file()).map(|found| found.len())
+}
+
+fn small_file(path: &Path) -> Vec<u8> {
+    let is_small = file_bytes(path).is_some_and(|bytes| bytes <= FILE_BYTES_MAX);
+    is_small.then(|| std::fs::read(path).ok()).flatten().unwrap_or_default()
+}
+
+/// Refuses files that no cluster would accept, before they are read into memory.
+fn check_sizes<'a>(top: &Path, paths: impl Iterator<Item = &'a String>) -> Result<()> {
+    let sizes = Vec::from_iter(paths.filter_map(|path| Some((file_bytes(&top.join(path))?, path))));
+    let total: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
+    match sizes.into_iter().max() {
+        Some((bytes, path)) if bytes > PUSH_BYTES_MAX as u64 || total > COMMIT_BYTES_MAX => {
+            Err(Error::Argument {
+                what: format!("file {path}"),
+                reason: format!(
+                    "it has {bytes} of the {total} changed bytes, and the limits are {PUSH_BYTES_MAX} and \
+                 {COMMIT_BYTES_MAX}; list it in .gitignore, .mainstayignore or .helmignore"
+                ),
+            })
+        }
+        _ => Ok(()),
     }
 }

@@ -35,7 +35,7 @@ pub use custom::{NOT_REPORTED, is_custom, owned_workloads, reports_generation};
 pub use ingress_access::{ACCESS_DENIED, access_fault};
 pub use job::failed_runs;
 pub use network::{backends, ready_addresses, ready_endpoints};
-pub use node::pressure;
+pub use node::{Doubt, doubted_nodes, pressure, unreachable_nodes};
 pub use ownership::{controller, newest_pods, pods_of};
 pub use pod::{lasting_state, pod_state};
 pub use record::UNREADABLE;

@@ -1,7 +1,11 @@
 //! The health of a node.
 
+use std::{collections::BTreeMap, net::IpAddr};
+
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
-use kinds::node_fault::NodeFault;
+use kinds::node_fault::{self, NodeFault, RUNTIME_READY};
+use model::{NodeName, Timestamp};
+use state::View;
 
 use crate::value::Health;
 
@@ -28,7 +32,11 @@ pub(crate) fn of_status(node: &Node) -> Health {
         return Health::new(0, 1, "Unknown", "the node has not reported yet");
     };
     if ready.status != "True" {
-        return Health::fault("NotReady", ready.message.as_deref().unwrap_or_default());
+        let waiting = condition(node, RUNTIME_READY).filter(|one| one.status == "False");
+        return Health::fault(
+            "NotReady",
+            waiting.unwrap_or(ready).message.as_deref().unwrap_or_default(),
+        );
     }
     if let Some(blocked) = NodeFault::HostFirewall.condition(node) {
         return Health {
@@ -43,4 +51,49 @@ pub(crate) fn of_status(node: &Node) -> Health {
         }
         None => Health::healthy("Ready"),
     }
+}
+
+/// Why the ready pods of a node are not known to serve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Doubt {
+    /// The cause and the fix, with the node that reports them.
+    pub message: String,
+    /// Since when it is reported.
+    pub since: Option<Timestamp>,
+}
+
+/// The nodes whose ready pods are not known to serve. A node's own fault explains more than its
+/// silence, so it takes precedence.
+pub fn doubted_nodes(view: &View) -> BTreeMap<NodeName, Doubt> {
+    let (mut doubted, mut silent) = (BTreeMap::new(), BTreeMap::<IpAddr, Doubt>::new());
+    for (object, node) in view.agent_nodes() {
+        for condition in node_fault::casting_doubt(node) {
+            let (name, text) = (&object.key().name, condition.message.as_deref());
+            let doubt = || Doubt {
+                message: format!("on node {name}, {}", text.unwrap_or_default()),
+                since: condition.last_transition_time.as_ref().map(Timestamp::from),
+            };
+            match node_fault::silent_nodes(condition) {
+                Some(all) => {
+                    all.into_iter().for_each(|at| _ = silent.entry(at).or_insert_with(doubt))
+                }
+                None => _ = doubted.entry(NodeName::new(name)).or_insert_with(doubt),
+            }
+        }
+    }
+    for (object, node) in view.agent_nodes().filter(|_| !silent.is_empty()) {
+        let mut addresses = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+        if let Some(doubt) = addresses.find_map(|one| silent.get(&one.address.parse().ok()?)) {
+            doubted.entry(NodeName::new(&object.key().name)).or_insert_with(|| doubt.clone());
+        }
+    }
+    doubted
+}
+
+/// The nodes whose agents have stopped reporting, each with the time at which that was noticed.
+pub fn unreachable_nodes(view: &View) -> impl Iterator<Item = (NodeName, Timestamp)> {
+    view.agent_nodes().filter_map(|(object, node)| {
+        let ready = condition(node, "Ready").filter(|ready| ready.status == "Unknown")?;
+        Some((NodeName::new(&object.key().name), ready.last_transition_time.as_ref()?.into()))
+    })
 }

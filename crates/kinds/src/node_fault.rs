@@ -1,10 +1,21 @@
 //! The faults that an agent finds on its host, as they appear in the conditions of its Node.
 
+use std::net::IpAddr;
+
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
+
+use crate::REACH_CONDITION;
 
 /// The condition that is true while a host firewall drops the packets of pods. It is not a reason
 /// to move pods, because some requests may still reach them.
 pub const TRAFFIC_BLOCKED: &str = "PodTrafficBlocked";
+
+/// The condition that is false while an agent waits for the container runtime at its start. It has
+/// no session then, so the other conditions become unknown.
+pub const RUNTIME_READY: &str = "RuntimeReady";
+
+/// The reason of [`REACH_CONDITION`] while ready nodes do not answer this node's probes.
+pub const NODES_SILENT: &str = "NodesSilent";
 
 /// A fault of a host whose agent runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,10 +66,22 @@ pub fn forwards_traffic(node: &Node) -> bool {
         || local.iter().any(|fault| fault.condition(node).is_some())
 }
 
-/// The fault because of which the ready pods of a node are not known to serve.
-pub fn casts_doubt_on_pods(node: &Node) -> Option<&NodeCondition> {
+/// The conditions of a node because of which ready pods are not known to serve: its own, or for
+/// [`silent_nodes`], those of other nodes.
+pub fn casting_doubt(node: &Node) -> impl Iterator<Item = &NodeCondition> {
     use NodeFault::{AddressLost, HostFirewall, RulesNotProgrammed, RuntimeUnavailable};
-    [AddressLost, RuntimeUnavailable, RulesNotProgrammed, HostFirewall]
-        .iter()
-        .find_map(|fault| fault.condition(node))
+    let faults = [AddressLost, RuntimeUnavailable, RulesNotProgrammed, HostFirewall];
+    let is_failing = |one: &&NodeCondition| {
+        [RUNTIME_READY, REACH_CONDITION].contains(&one.type_.as_str()) && one.status == "False"
+    };
+    let faults = faults.into_iter().filter_map(|fault| fault.condition(node));
+    faults.chain(conditions(node).filter(is_failing))
+}
+
+/// The addresses of the nodes that do not answer, if that is what a condition reports. A condition
+/// has no place for them but its message.
+pub fn silent_nodes(condition: &NodeCondition) -> Option<Vec<IpAddr>> {
+    let message = condition.message.as_deref();
+    let words = message.filter(|_| condition.reason.as_deref() == Some(NODES_SILENT))?;
+    Some(words.split([' ', ',', ';']).filter_map(|word| word.parse().ok()).collect())
 }

@@ -104,6 +104,7 @@ fn system_certificates() -> Result<Vec<CertificateDer<'static>>, AnchorError> {
 fn read(path: &Path) -> Result<Vec<CertificateDer<'static>>, AnchorError> {
     let in_file = |reason: String| AnchorError::File { path: path.to_owned(), reason };
     let pem = std::fs::read(path).map_err(|error| in_file(error.to_string()))?;
+    let pem = model::text::decode_lines(&pem).map_or(pem, String::into_bytes);
     parse(&pem).map_err(|error| in_file(error.to_string()))
 }
 

@@ -9,7 +9,11 @@ use super::{
     Client,
     login::{Credential, Login, Program},
 };
-use crate::{cli::Error, pki, pki::CertifiedKey};
+use crate::{
+    cli::{Error, daemon::machine::read_text},
+    pki,
+    pki::CertifiedKey,
+};
 
 /// Several kubeconfig files, of which the first to define a name wins.
 struct Merged<'a>(Vec<(&'a Path, Value)>);
@@ -19,8 +23,7 @@ impl<'a> Merged<'a> {
     fn read(paths: &'a [PathBuf]) -> Result<Self, Error> {
         let read = |path: &'a PathBuf| {
             let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
-            let bytes = std::fs::read(path).map_err(|e| wrong(e.to_string()))?;
-            let text = crate::model::text::decode(&bytes).map_err(|e| wrong(e.to_string()))?;
+            let text = read_text(path).map_err(|e| wrong(e.to_string()))?;
             Ok((path.as_path(), serde_yaml::from_str(&text).map_err(|e| wrong(e.to_string()))?))
         };
         let present = paths.iter().filter(|path| paths.len() == 1 || path.exists());
@@ -95,7 +98,7 @@ fn pem(of: &Value, name: &str, folder: &Path) -> Result<Option<String>, String> 
         return String::from_utf8(bytes).map(Some).map_err(|e| format!("{name}-data: {e}"));
     }
     let Some(path) = of[name].as_str().map(|path| folder.join(path)) else { return Ok(None) };
-    let text = std::fs::read_to_string(&path);
+    let text = read_text(&path);
     text.map(Some).map_err(|e| format!("{name}: {}: {e}", path.display()))
 }
 

@@ -63,7 +63,8 @@ impl Login {
             Self::Fixed(credential) => Ok(credential.clone()),
             Self::File { tls, path } => {
                 let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
-                let token = std::fs::read_to_string(path).map_err(|e| wrong(e.to_string()))?;
+                let token = crate::cli::daemon::machine::read_text(path)
+                    .map_err(|e| wrong(e.to_string()))?;
                 Credential::new(tls.clone(), Some(token.trim())).map_err(wrong)
             }
             Self::Program(program) => program.credential().await,

@@ -150,13 +150,17 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
 }
 
 /// Joins the cluster that was just created on this host, and starts the agent in the background.
+/// At `loopback`, it reaches the server even after the host's address has changed.
 pub(super) fn join_locally(
     dir: &Path,
     config: AgentConfig,
     parts: &JoinParts,
+    loopback: Option<std::net::SocketAddr>,
 ) -> Result<(), Error> {
     let JoinParts { server, token, ca_hash, .. } = parts;
-    let config = AgentConfig { servers: vec![server.clone()], ..config };
+    let servers =
+        std::iter::once(server.clone()).chain(loopback.map(|at| at.to_string())).collect();
+    let config = AgentConfig { servers, ..config };
     let credentials = JoinCredentials { server, token, ca_hash };
     machine::runtime()?.block_on(join_cluster(dir, credentials, false, config))?;
     detach(dir)
@@ -213,7 +217,7 @@ async fn serve(dir: &Path) -> Result<(), Error> {
         address = moved => {
             tracing::warn!(event = "address changed", %address, "restarting the agent");
             agent.stop().await;
-            return Err(restart(dir));
+            return Err(background::restart("agent", dir));
         }
     }
     if !config.shutdown.is_empty() && machine::shuts_down().await {
@@ -227,15 +231,6 @@ async fn serve(dir: &Path) -> Result<(), Error> {
     agent.stop().await;
     stop.cancel();
     serving.await.map_err(|e| Error::ours(format!("metrics: {e}")))
-}
-
-/// Replaces this process with a new agent, which adopts the pods. Returns only an error.
-fn restart(dir: &Path) -> Error {
-    use std::os::unix::process::CommandExt;
-    let program = std::env::current_exe().ok().filter(|path| path.exists());
-    let mut agent = std::process::Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
-    let error = agent.args(["agent", "--dir"]).arg(dir).stdout(std::process::Stdio::null()).exec();
-    Error::ours(format!("cannot restart the agent: {error}"))
 }
 
 async fn join_cluster(

@@ -145,7 +145,7 @@ fn read(path: &Path, key: Option<&Path>) -> Result<Backup, Error> {
             let hint = "specify the private key file with --age-key";
             wrong(path, "the backup is encrypted".to_owned()).hint(hint)
         })?;
-        let text = fs::read_to_string(key).map_err(|e| wrong(key, e.to_string()))?;
+        let text = machine::read_text(key).map_err(|e| wrong(key, e.to_string()))?;
         let keyring = Keyring::parse(&text).map_err(|why| wrong(key, why))?;
         bytes = keyring.decrypt(&bytes).map_err(|why| wrong(path, why))?;
     }
@@ -174,7 +174,7 @@ fn of_directory(dir: &Path) -> Result<Backup, Error> {
         ca_certificate: ca.certificate().to_owned(),
         ca_key: ca.key().to_owned(),
         token_key: keys.token_key().map_err(|e| wrong(e.to_string()))?.pem().to_owned(),
-        age_key: age_key.filter_map(|path| fs::read_to_string(path).ok()).next(),
+        age_key: age_key.filter_map(|path| machine::read_text(&path).ok()).next(),
         view,
     })
 }

@@ -14,7 +14,9 @@ use crate::{
         output::annotations::Annotations,
     },
     git::{Person, Worktree},
+    kinds::GitSource,
     model::{CommitId, MAIN_SOURCE, text::count_of},
+    render::SourceFiles,
     report::{ClusterStatus, PlanReport, plan_text},
 };
 
@@ -61,8 +63,8 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let selection = command.source.select(&client).await?.whole()?;
     let running = pushed_commit(&client, &selection).await?;
     let (running, source) = (running.as_deref().and_then(CommitId::parse), selection.query());
-    let merged = command.merged;
-    let report: PlanReport = match find(command, running.as_ref())? {
+    let (merged, files) = (command.merged, source_files(&client, &selection).await);
+    let report: PlanReport = match find(command, running.as_ref(), &files)? {
         ChangeSource::Here { old, new, pack } => {
             let old = old.map(|old| format!("&old={old}")).unwrap_or_default();
             let path = format!("/mainstay/v1/diff?new={new}&merged={merged}{old}&{source}");
@@ -104,14 +106,31 @@ async fn pushed_commit(client: &Client, source: &Selection) -> Result<Option<Str
     }
 }
 
-fn find(command: &Command, running: Option<&CommitId>) -> Result<ChangeSource, Error> {
+/// What the source selects. A role may not allow reading it; then any manifest may be an input.
+async fn source_files(client: &Client, source: &Selection) -> SourceFiles {
+    let path = format!("/apis/mainstay.io/v1/gitsources/{}", quoted(source.name()));
+    let spec = client.get::<GitSource>(&path).await.map(|source| source.spec).unwrap_or_default();
+    let values_files = spec.helm.map(|helm| helm.values_files).unwrap_or_default();
+    SourceFiles { directory: spec.path, values_files }
+}
+
+/// A commit with the changes in the files that rendering reads. No other file leaves this machine.
+pub(super) fn draft(tree: &Worktree, files: &SourceFiles) -> crate::git::Result<CommitId> {
+    tree.draft(&nobody(), &|paths, read| files.inputs(paths, read))
+}
+
+fn find(
+    command: &Command,
+    running: Option<&CommitId>,
+    files: &SourceFiles,
+) -> Result<ChangeSource, Error> {
     let dir = command.files.as_path();
     let around =
         if command.alone { None } else { Worktree::discover(dir).map_err(|e| wrong(dir, &e))? };
     let desk = match (around, &command.revision) {
         (Some(desk), _) => desk,
         (None, Some(revision)) => return Ok(ChangeSource::There(revision.clone())),
-        (None, None) => return whole(dir),
+        (None, None) => return whole(dir, files),
     };
     let here = running.is_none_or(|running| desk.has(running));
     let new = match &command.revision {
@@ -119,7 +138,7 @@ fn find(command: &Command, running: Option<&CommitId>) -> Result<ChangeSource, E
             Some(new) => new,
             None => return Ok(ChangeSource::There(revision.clone())),
         },
-        None if here => desk.draft(&nobody()).map_err(|e| wrong(dir, &e))?,
+        None if here => draft(&desk, files).map_err(|e| wrong(dir, &e))?,
         None => return Err(stranger(&desk, dir, running)),
     };
     let pack = desk.pack(running, &new).map_err(|e| wrong(dir, &e))?;
@@ -127,9 +146,9 @@ fn find(command: &Command, running: Option<&CommitId>) -> Result<ChangeSource, E
 }
 
 /// Only the directory, without history.
-fn whole(dir: &Path) -> Result<ChangeSource, Error> {
+fn whole(dir: &Path, files: &SourceFiles) -> Result<ChangeSource, Error> {
     let desk = Worktree::without_repository(dir).map_err(|e| wrong(dir, &e))?;
-    let new = desk.draft(&nobody()).map_err(|e| wrong(dir, &e))?;
+    let new = draft(&desk, files).map_err(|e| wrong(dir, &e))?;
     let pack = desk.pack(None, &new).map_err(|e| wrong(dir, &e))?;
     Ok(ChangeSource::Here { old: None, new, pack })
 }
@@ -166,6 +185,10 @@ mod tests {
             .unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+
+    fn find(command: &Command, running: Option<&CommitId>) -> Result<ChangeSource, Error> {
+        super::find(command, running, &SourceFiles::default())
     }
 
     fn command(files: &Path, revision: Option<&str>, alone: bool) -> Command {

@@ -6,7 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{agent, preflight, seal, server, token::JoinParts};
+use super::{
+    agent,
+    git_credentials::{self, GitCredentials},
+    preflight, seal, server,
+    token::JoinParts,
+};
 use crate::{
     cli::{
         Error,
@@ -22,6 +27,7 @@ use crate::{
         address,
         server_files::{self, CONFIG, admin_leaf},
     },
+    git,
     kinds::GitReference,
     model::Cidr,
     pki::{Ca, KeyFiles, private_dir, write_private},
@@ -50,6 +56,17 @@ pub(crate) struct Init {
     /// Address range for Services. Defaults to 10.96.0.0/12
     #[arg(long, value_name = "CIDR")]
     service_cidr: Option<String>,
+    #[command(flatten)]
+    credentials: GitCredentials,
+    #[command(flatten)]
+    node: LocalNode,
+    #[command(flatten)]
+    server: First,
+}
+
+/// The arguments that make the host of a first server a node.
+#[derive(clap::Args, Debug)]
+pub(crate) struct LocalNode {
     /// Also join this host as a node, so that it runs pods
     #[arg(long, requires = "detach")]
     agent: bool,
@@ -59,8 +76,6 @@ pub(crate) struct Init {
     /// Agent configuration file for --agent
     #[arg(long, requires = "agent", value_name = "FILE")]
     agent_config: Option<PathBuf>,
-    #[command(flatten)]
-    server: First,
 }
 
 /// The arguments of the subcommands that start a first server.
@@ -123,11 +138,12 @@ pub(crate) fn init(command: &Init) -> Result<(), Error> {
         let text = "no source repository specified";
         return Err(Error::yours(text).hint("--source https://git.example.com/team/cluster.git"));
     }
+    command.credentials.apply(&mut config.source)?;
     check_source(&config.source).map_err(source_error)?;
-    name_branch(&mut config.source)?;
-    let node = command.agent.then(|| local_node(command, &config)).transpose()?;
+    let node = command.node.check(&config)?;
+    check_access(&mut config.source)?;
     let parts = begin(&dir, &config, command.server.detach)?;
-    node.map_or(Ok(()), |(dir, node)| agent::join_locally(&dir, node, &parts))
+    command.node.join(node, &config, &parts)
 }
 
 /// Rejects address ranges that are invalid or overlap; they cannot be changed later.
@@ -142,21 +158,50 @@ fn check_ranges(network: &NetworkConfig) -> Result<(), Error> {
     Err(Error::yours(text).hint("choose another --pod-network-cidr or --service-cidr"))
 }
 
-/// The directory and the configuration of the agent on this host, checked before anything is
-/// created.
-fn local_node(command: &Init, server: &ServerConfig) -> Result<(PathBuf, AgentConfig), Error> {
-    let dir = std::path::absolute(&command.agent_dir).map_err(|e| Error::yours(e.to_string()))?;
-    if KeyFiles::new(dir.join(PKI)).has("node") {
-        let text = format!("{} already belongs to a node", dir.display());
-        return Err(
-            Error::yours(text).hint("omit --agent, and run `mainstay agent join` afterward")
-        );
+impl LocalNode {
+    /// The configuration of the agent on this host, checked before anything is created.
+    pub(crate) fn check(&self, server: &ServerConfig) -> Result<Option<AgentConfig>, Error> {
+        if !self.agent {
+            return Ok(None);
+        }
+        let dir = self.dir()?;
+        if self.has_joined() {
+            let text = format!("{} already belongs to a node", dir.display());
+            return Err(
+                Error::yours(text).hint("omit --agent, and run `mainstay agent join` afterward")
+            );
+        }
+        let config = self.agent_config.as_deref().map(agent::read_config).transpose()?;
+        let servers = vec![server_files::advertised(server).to_string()];
+        let config = AgentConfig { servers, ..config.unwrap_or_default() };
+        preflight::require(&dir, &config)?;
+        Ok(Some(config))
     }
-    let config = command.agent_config.as_deref().map(agent::read_config).transpose()?;
-    let servers = vec![server_files::advertised(server).to_string()];
-    let config = AgentConfig { servers, ..config.unwrap_or_default() };
-    preflight::require(&dir, &config)?;
-    Ok((dir, config))
+
+    /// Whether a node is wanted, and this host is not one.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.agent && !self.has_joined()
+    }
+
+    fn has_joined(&self) -> bool {
+        KeyFiles::new(self.agent_dir.join(PKI)).has("node")
+    }
+
+    fn dir(&self) -> Result<PathBuf, Error> {
+        std::path::absolute(&self.agent_dir).map_err(|e| Error::yours(e.to_string()))
+    }
+
+    /// Joins the new cluster with the result of [`check`](Self::check).
+    pub(crate) fn join(
+        &self,
+        config: Option<AgentConfig>,
+        server: &ServerConfig,
+        parts: &JoinParts,
+    ) -> Result<(), Error> {
+        let Some(config) = config else { return Ok(()) };
+        let listen = Some(server.listen).filter(|at| at.ip().is_unspecified());
+        agent::join_locally(&self.dir()?, config, parts, listen.map(server::reachable))
+    }
 }
 
 /// Converts a source error. Only errors in the URL or branch get the hint about them.
@@ -167,11 +212,24 @@ fn source_error(error: crate::server::Error) -> Error {
     if is_address { error.hint(hint) } else { error }
 }
 
-/// Sets the branch to the repository's default branch if the configuration specifies none. If the
-/// repository is unreachable now, the server queries it later.
-pub(crate) fn name_branch(source: &mut SourceConfig) -> Result<(), Error> {
-    if source.reference == GitReference::default() {
-        let own = machine::runtime()?.block_on(own_branch(source));
+/// Warns if the repository cannot be read. That is not an error: a script may create it, or
+/// register its deploy key, afterward. Without a configured branch, selects the repository's
+/// default branch; if that is unknown now, the server asks later.
+fn check_access(source: &mut SourceConfig) -> Result<(), Error> {
+    let own = machine::runtime()?.block_on(own_branch(source));
+    let needs_default = source.reference == GitReference::default();
+    if let Err(error) = &own
+        && (needs_default
+            || !matches!(error, crate::server::Error::Git(git::Error::Reference { .. })))
+    {
+        let Error { message, hint, .. } = git_credentials::error_of(error, source);
+        let hint = hint.map(|hint| format!("\nhint: {hint}")).unwrap_or_default();
+        output::say(&format!(
+            "warning: nothing is deployed until the repository can be read: {message}{hint}\n\
+             to change the credentials of this cluster, edit `source` in its {CONFIG} and restart the server"
+        ));
+    }
+    if needs_default {
         source.reference.branch = Some(own.unwrap_or_else(|_| OWN_BRANCH.to_owned()));
     }
     Ok(())

@@ -14,6 +14,7 @@ pub(crate) mod disown;
 pub(crate) mod events;
 pub(crate) mod freeze;
 pub(crate) mod generate;
+mod git_credentials;
 pub(crate) mod history;
 pub(crate) mod init;
 pub(crate) mod keys;

@@ -21,6 +21,7 @@ use crate::{
     daemon::{
         address, host,
         join::{self, JoinCredentials},
+        server_address::ServerAddress,
         server_files::{CONFIG, SETUP, advertised, read_json, remove},
     },
     pki::KeyFiles,
@@ -145,6 +146,8 @@ async fn serve(dir: &Path, accept_loss: bool) -> Result<(), Error> {
     let mut config = read_config(&dir.join(CONFIG))?;
     host::create_private_dir(dir)?;
     config.accept_loss = accept_loss;
+    let address = ServerAddress::find(dir, advertised(&config));
+    config.advertise = config.advertise.and(Some(address.current));
     config.listen = address::listen_for(advertised(&config).ip(), config.listen);
     let setup: Option<Setup> = read_json(&dir.join(SETUP))?;
     let _pid = PidFile::take(dir, PID)?;
@@ -196,6 +199,10 @@ async fn serve(dir: &Path, accept_loss: bool) -> Result<(), Error> {
             return Err(Error::ours(why));
         }
         () = kubeconfig::renew_admin(dir, &own, renewals) => {}
+        () = address.moved() => {
+            server.stop().await;
+            return Err(background::restart("server", dir));
+        }
     }
     tracing::info!(event = "stopping");
     server.stop().await;

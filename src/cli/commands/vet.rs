@@ -15,11 +15,11 @@ use crate::{
         output,
         output::{annotations::Annotations, text},
     },
-    git::{self, Person, Worktree},
+    git::{self, Worktree},
     gitops::{self, VetOptions, VetResult},
     kinds::helm::HelmSpec,
     model::{CommitId, Problem, text::count_of},
-    render::Layout,
+    render::{Layout, SourceFiles},
 };
 
 /// Validate the manifests in a directory or file as the cluster would, without a cluster
@@ -170,7 +170,7 @@ fn vet_file(path: &Path, options: &VetOptions) -> Result<VetReport, Error> {
 
 fn vet(dir: &Path, options: &VetOptions) -> Result<VetReport, Error> {
     let wrong = |e: String| Error::yours(format!("{}: {e}", dir.display()));
-    let (desk, commit, folder) = drafted(dir).map_err(|e| wrong(e.to_string()))?;
+    let (desk, commit, folder) = drafted(dir, options).map_err(|e| wrong(e.to_string()))?;
     let judged = gitops::vet(&desk, &commit, &folder, options, machine::now());
     let VetResult { objects, left_alone, unchecked, problems, warnings } =
         judged.map_err(|e| wrong(format!("{e:#}")))?;
@@ -188,24 +188,27 @@ fn vet(dir: &Path, options: &VetOptions) -> Result<VetReport, Error> {
 ///
 /// Files that Git ignores are not part of a commit. A directory that is itself ignored (such as
 /// build output) is checked on its own, without the repository.
-fn drafted(dir: &Path) -> git::Result<(Worktree, CommitId, String)> {
+fn drafted(dir: &Path, options: &VetOptions) -> git::Result<(Worktree, CommitId, String)> {
     let (top, folder) = repository(dir);
-    let nobody = Person { name: "you".into(), email: "you@localhost".into(), at: machine::now() };
+    let draft = |tree: &Worktree, directory: &str| {
+        let values_files = options.helm.iter().flat_map(|helm| helm.values_files.clone()).collect();
+        super::diff::draft(tree, &SourceFiles { directory: directory.to_owned(), values_files })
+    };
     let around = Worktree::discover(&top).ok().flatten();
     let around = match around {
         Some(desk) if desk.ignores(&folder) => None,
         // Git may reject the repository: it belongs to another user, or a merge is in progress.
-        Some(desk) => desk.draft(&nobody).ok().map(|commit| (desk, commit)),
+        Some(desk) => draft(&desk, &folder).ok().map(|commit| (desk, commit)),
         None => {
             let desk = Worktree::without_repository(&top)?;
-            Some((desk.draft(&nobody)?, desk)).map(|(commit, desk)| (desk, commit))
+            Some((draft(&desk, &folder)?, desk)).map(|(commit, desk)| (desk, commit))
         }
     };
     if let Some((desk, commit)) = around {
         return Ok((desk, commit, folder));
     }
     let desk = Worktree::without_repository(dir)?;
-    let commit = desk.draft(&nobody)?;
+    let commit = draft(&desk, "")?;
     Ok((desk, commit, String::new()))
 }
 

@@ -152,6 +152,15 @@ pub(crate) fn stop(dir: &Path, name: &str) -> Result<bool, Error> {
     Ok(true)
 }
 
+/// Replaces this process with a new `server` or `agent`. Returns only an error.
+pub(crate) fn restart(role: &str, dir: &Path) -> Error {
+    use std::os::unix::process::CommandExt;
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut next = std::process::Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
+    let error = next.args([role, "--dir"]).arg(dir).stdout(std::process::Stdio::null()).exec();
+    Error::ours(format!("cannot restart the {role}: {error}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

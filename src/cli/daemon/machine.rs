@@ -57,6 +57,12 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Error> {
         .map_err(|e| Error::ours(format!("cannot start the async runtime: {e}")))
 }
 
+/// Reads a file that a user has saved, in UTF-8 or UTF-16 and with any line ends.
+pub(crate) fn read_text(path: &Path) -> std::io::Result<String> {
+    let text = crate::model::text::decode_lines(&std::fs::read(path)?);
+    text.map_err(|error| std::io::Error::other(error.to_string()))
+}
+
 /// Writes a file that only its owner can read, creating its directory if necessary.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     Ok(daemon::host::write(path, bytes)?)

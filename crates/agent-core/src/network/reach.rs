@@ -64,7 +64,7 @@ impl Reach {
                 "pods cannot reach the nodes at {}; open {ports} between the nodes",
                 list(&self.silent)
             );
-            return (false, "NodesSilent", text);
+            return (false, kinds::node_fault::NODES_SILENT, text);
         }
         let paths = [
             (self.encrypted, "Encrypted", "encrypted"),

@@ -97,7 +97,7 @@ pub struct Pods {
     /// Pods that wait until fewer than [`STARTS_MAX`] starts are under way.
     queue: VecDeque<String>,
     starts: usize,
-    /// The address of the newest sandbox.
+    /// The address that was allocated last.
     cursor: Option<Ipv4Addr>,
     /// The sequence number of the last request to the runtime, so that an old response cannot
     /// replace a newer one.
@@ -128,6 +128,17 @@ impl Pods {
             heard: None,
         };
         (pods, vec![Effect::Connect { sequence: 0, after: Duration::ZERO }])
+    }
+
+    /// The address that was allocated last. The next agent must [continue](Self::allocate_after)
+    /// there: its pod may be gone by then, while other nodes still send to it.
+    pub fn last_address(&self) -> Option<Ipv4Addr> {
+        self.cursor
+    }
+
+    /// Continues the allocation of an earlier agent.
+    pub fn allocate_after(&mut self, address: Option<Ipv4Addr>) {
+        self.cursor = address;
     }
 
     /// The time at which to send [`Event::Tick`] if no other event comes earlier.

@@ -260,7 +260,7 @@ pub(super) fn serve(netns: &str, name: &'static str, port: u16) {
     });
 }
 
-fn call(netns: &str, to: SocketAddr) -> Result<String, std::io::Error> {
+pub(super) fn call(netns: &str, to: SocketAddr) -> Result<String, std::io::Error> {
     inside(netns, || {
         let mut stream = TcpStream::connect_timeout(&to, PATIENCE)?;
         stream.set_read_timeout(Some(PATIENCE))?;

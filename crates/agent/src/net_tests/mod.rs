@@ -4,6 +4,7 @@ mod balancer;
 mod bridge;
 mod cluster;
 mod encryption;
+mod firewall;
 mod host_ports;
 mod lab;
 mod nftables;
@@ -437,6 +438,38 @@ async fn udp_clients_follow_the_endpoints() {
         Conntrack::new(lab.netns("node"), family).reconcile(&first.udp).await.unwrap();
         assert_eq!(ask(), "p1", "{mode:?}");
         assert_eq!(conntrack.problem(), None);
+    }
+}
+
+/// The client repeats its SYN, and the kernel sends each one where it sent the first.
+#[tokio::test]
+async fn unanswered_connection_never_reaches_the_next_pod_with_that_address() {
+    if !may_run() {
+        return;
+    }
+    let lab = Lab::new();
+    lab.serve("p1", 8080);
+    lab.serve("p2", 8080);
+    let mut rules = opened(&lab).await;
+    let led_to = |ip| program(ProxyMode::Iptables, &[web(), web_at(&[(ip, "n1")])]);
+    let (first, second) = (led_to(P1), led_to(P2));
+    // Without the deletion, by a running agent, and by one that has just started.
+    for (before, expected) in [(None, "p1"), (Some(Some(&first.tcp)), "p2"), (Some(None), "p2")] {
+        rules.sync(&first).await.unwrap();
+        lab.tool("p1", "iptables -A INPUT -p tcp -j DROP");
+        let (netns, to) = (lab.path("node"), SocketAddr::from((WEB_IP, 80)));
+        let client = std::thread::spawn(move || lab::call(&netns, to).unwrap());
+        while !lab.tool("node", "conntrack -L -p tcp --state SYN_SENT").contains("10.244.1.5") {
+            assert!(!client.is_finished());
+        }
+        rules.sync(&second).await.unwrap();
+        if let Some(before) = before {
+            let mut conntrack = Conntrack::new(lab.netns("node"), Family::Ipv4);
+            conntrack.drop_unanswered(before, &second.tcp).await.unwrap();
+        }
+        // A pod of another Service starts at the address.
+        lab.tool("p1", "iptables -F INPUT");
+        assert_eq!(client.join().unwrap().split(' ').next(), Some(expected));
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use agent_core::network::rules::{Family, StaleFlow, UdpFronts, stale_entries};
+use agent_core::network::rules::{Family, Fronts, StaleFlow, stale, stale_entries, with_entries};
 
 use crate::command::{CommandError, Netns, blocking, run};
 
@@ -16,6 +16,13 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum number of flows that are deleted in one run, at 3 ms each. Only the deletion of a large
 /// service has more; the others expire after `nf_conntrack_udp_timeout_stream` (120 s).
 const FLOWS_MAX: usize = 1_000;
+
+/// Selects the entries of UDP.
+const UDP: &[&str] = &["-p", "udp"];
+
+/// Selects the TCP connections that are not established. The others end on their own, and dropping
+/// their entries would break those that are closing.
+const UNANSWERED_TCP: &[&str] = &["-p", "tcp", "--state", "SYN_SENT"];
 
 /// A table is considered full at this percentage of its limit, because the count fluctuates at the
 /// limit.
@@ -63,11 +70,40 @@ impl Conntrack {
         Self { netns, family, missing: false }
     }
 
-    /// Deletes the entries of `flows`. Their number is not counted, because entries may also expire
-    /// meanwhile.
+    /// Deletes the UDP entries of `flows`.
     pub async fn drop_flows(&mut self, flows: &[StaleFlow]) -> Result<(), CommandError> {
+        self.delete(UDP, flows).await
+    }
+
+    /// Deletes the entries of the TCP connections that still wait for an endpoint that is not in
+    /// `now`; their next SYN reaches a current one. `before` is unknown at the start of the agent.
+    pub async fn drop_unanswered(
+        &mut self,
+        before: Option<&Fronts>,
+        now: &Fronts,
+    ) -> Result<(), CommandError> {
+        let removed = before.map(|before| stale(before, now));
+        let may_exist = |flows: &Vec<StaleFlow>| flows.iter().any(|flow| flow.endpoint.is_some());
+        if !removed.as_ref().map_or(!now.is_empty(), may_exist) {
+            return Ok(());
+        }
+        // One listing is cheaper than a deletion for each endpoint: each reads the whole table.
+        let listing = self.list(UNANSWERED_TCP).await?;
+        let flows = match removed {
+            Some(removed) => with_entries(&removed, &listing),
+            None => stale_entries(&listing, now),
+        };
+        self.delete(UNANSWERED_TCP, &flows).await
+    }
+
+    async fn list(&mut self, filter: &[&str]) -> Result<String, CommandError> {
+        self.conntrack(&[&["-L", "-f", word(self.family)], filter].concat()).await
+    }
+
+    /// The deleted entries are not counted, because entries may also expire meanwhile.
+    async fn delete(&mut self, filter: &[&str], flows: &[StaleFlow]) -> Result<(), CommandError> {
         for flow in flows.iter().take(FLOWS_MAX) {
-            let args = arguments(flow, self.family);
+            let args = arguments(filter, flow, self.family);
             let args: Vec<&str> = args.iter().map(String::as_str).collect();
             match self.conntrack(&args).await {
                 // For "0 flow entries have been deleted" the exit status is 1.
@@ -81,18 +117,18 @@ impl Conntrack {
     }
 
     /// Deletes stale flows when the earlier rules are unknown: at the start of the agent.
-    pub async fn reconcile(&mut self, now: &UdpFronts) -> Result<(), CommandError> {
+    pub async fn reconcile(&mut self, now: &Fronts) -> Result<(), CommandError> {
         if now.is_empty() {
             return Ok(());
         }
-        let listing = self.conntrack(&["-L", "-f", word(self.family), "-p", "udp"]).await?;
+        let listing = self.list(UDP).await?;
         self.drop_flows(&stale_entries(&listing, now)).await
     }
 
     /// The user-facing problem if the tool is not installed.
     pub fn problem(&self) -> Option<&'static str> {
         self.missing.then_some(
-            "conntrack is not installed: UDP clients may keep sending to deleted pods for up to 2 minutes; \
+            "conntrack is not installed: clients may keep sending to deleted pods for up to 2 minutes; \
              install the conntrack package",
         )
     }
@@ -134,8 +170,9 @@ fn word(family: Family) -> &'static str {
 }
 
 /// `conntrack -D` for one flow.
-fn arguments(flow: &StaleFlow, family: Family) -> Vec<String> {
-    let mut args: Vec<String> = ["-D", "-f", word(family), "-p", "udp"].map(str::to_owned).into();
+fn arguments(filter: &[&str], flow: &StaleFlow, family: Family) -> Vec<String> {
+    let start = [&["-D", "-f", word(family)], filter].concat();
+    let mut args: Vec<String> = start.into_iter().map(str::to_owned).collect();
     let mut add = |name: &str, value: String| args.extend([name.to_owned(), value]);
     if let Some(address) = flow.front.address {
         add("--orig-dst", address.to_string());

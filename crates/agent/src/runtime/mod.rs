@@ -7,6 +7,7 @@
 pub mod cgroup;
 pub mod docker;
 pub mod engine;
+mod last_address;
 mod log_tails;
 pub mod pause_image;
 pub(crate) mod pod_network;

@@ -20,6 +20,7 @@ use replication::Manager;
 use super::{
     cgroup,
     engine::{ContainerConfig, ContainerEngine, ContainerInfo, ContainerRef, SandboxConfig, Wire},
+    last_address::LastAddress,
     log_tails::LogTails,
     pod_network::{self, PodNetwork},
     pod_state,
@@ -48,6 +49,7 @@ pub struct PodRuntime<E> {
     volumes: PodVolumes,
     network: PodNetwork,
     pulled: PulledImages,
+    last_address: LastAddress,
     tails: LogTails,
     probes: Arc<Probes>,
     /// The servers that issue credentials; `None` in tests of a node without a cluster.
@@ -61,6 +63,7 @@ impl<E: ContainerEngine> PodRuntime<E> {
         Self {
             engine,
             pulled: PulledImages::open(disk.beside("pulled.json")),
+            last_address: LastAddress(disk.beside("last-address")),
             volumes: PodVolumes::new(disk),
             network: PodNetwork::default(),
             tails: LogTails::default(),
@@ -90,6 +93,10 @@ impl<E: ContainerEngine> PodRuntime<E> {
     /// The images that this agent pulled.
     pub fn pulled(&self) -> &PulledImages {
         &self.pulled
+    }
+
+    pub(crate) fn last_address(&self) -> &LastAddress {
+        &self.last_address
     }
 
     /// The counters of probes, for metrics.

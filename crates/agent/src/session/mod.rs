@@ -31,6 +31,9 @@ const DIAL_MAX: Duration = Duration::from_secs(5);
 /// The first and the longest pause between two rounds of connection attempts.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
 
+/// The time without a session after which the log says what to check.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(30);
+
 /// What it means when a server closes the connection without a message.
 const REFUSED: &str = "the server rejected the session; see the server's log for the reason";
 
@@ -55,6 +58,7 @@ pub async fn run(
     mut reports: mpsc::Receiver<ToServer>,
 ) {
     let mut pause = PAUSE.0;
+    let mut explain_at = Some(Instant::now() + EXPLAIN_AFTER);
     let mut next: VecDeque<String> = VecDeque::new();
     loop {
         if next.is_empty() {
@@ -70,7 +74,7 @@ pub async fn run(
             Ok(()) = tls.changed() => Ok(Some(address.clone())),
         };
         if open {
-            pause = PAUSE.0;
+            (pause, explain_at) = (PAUSE.0, Some(Instant::now() + EXPLAIN_AFTER));
         }
         match ended {
             Ok(Some(leader)) if !leader.is_empty() => {
@@ -84,6 +88,13 @@ pub async fn run(
                     event = "no session", server = address, %error,
                     "the connection to the server failed or was lost; reconnecting"
                 );
+                if explain_at.take_if(|at| *at <= Instant::now()).is_some() {
+                    tracing::warn!(
+                        event = "no server answers", servers = servers.borrow().join(" "), %error,
+                        "pods keep running; if the servers have moved, correct `servers` in agent.yaml and \
+                         restart the agent; if a certificate is expired or not valid yet, compare the clocks"
+                    );
+                }
             }
         }
         if events.send(SessionEvent::Closed).await.is_err() {

@@ -1,6 +1,12 @@
 //! Requests to the API servers for data that nodes only get on request.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use agent_core::{
     Assignment,
@@ -30,6 +36,8 @@ const LIMITS: RequestLimits = RequestLimits {
 pub struct Servers {
     tls: watch::Receiver<Arc<ClientConfig>>,
     addresses: watch::Receiver<Vec<String>>,
+    /// The index of the server that answered last.
+    preferred: Arc<AtomicUsize>,
     requests: CertificateRequests,
 }
 
@@ -39,7 +47,7 @@ impl Servers {
         tls: watch::Receiver<Arc<ClientConfig>>,
         addresses: watch::Receiver<Vec<String>>,
     ) -> Self {
-        Self { tls, addresses, requests: CertificateRequests::default() }
+        Self { tls, addresses, preferred: Arc::default(), requests: CertificateRequests::default() }
     }
 
     /// A credential for the volumes of a pod.
@@ -110,17 +118,31 @@ impl Servers {
         self.request(Method::POST, path, body.to_string().into()).await
     }
 
-    /// The first response from a server, even if it is a rejection.
+    /// Sends a strategic merge patch.
+    pub(crate) async fn patch(&self, path: &str, patch: &Value) -> Result<Value, Error> {
+        self.request(Method::PATCH, path, patch.to_string().into()).await
+    }
+
+    /// The first response from a server, even if it is a rejection. The server that answered last
+    /// is asked first, so that an address that is gone delays only one request.
     async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<Value, Error> {
         let addresses = self.addresses.borrow().clone();
         let mut last = "no known servers".to_owned();
-        for address in &addresses {
+        let media_type = match method {
+            Method::PATCH => "application/strategic-merge-patch+json",
+            _ => "application/json",
+        };
+        let in_turn = addresses.iter().enumerate().cycle().skip(self.preferred.load(Relaxed));
+        for (index, address) in in_turn.take(addresses.len()) {
             let tls = self.tls.borrow().clone();
             let request = Request::builder().method(method.clone()).uri(path);
-            let request = request.header(CONTENT_TYPE, "application/json").body(body.clone());
+            let request = request.header(CONTENT_TYPE, media_type).body(body.clone());
             let request = request.map_err(|e| Error::Refused(format!("{path:?}: {e}")))?;
             let answer = pki::request(Some(tls), address, request, LIMITS).await;
             let answer = answer.and_then(|answer| Ok((answer.status, answer.body()?)));
+            if answer.as_ref().is_ok_and(|(status, _)| !status.is_server_error()) {
+                self.preferred.store(index, Relaxed);
+            }
             let value = |reply: &[u8]| serde_json::from_slice::<Value>(reply).unwrap_or_default();
             match answer {
                 Ok((status, reply)) if status.is_success() => return Ok(value(&reply)),

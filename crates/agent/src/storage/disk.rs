@@ -115,12 +115,25 @@ impl Disk {
                 continue;
             }
             failpoint::reached("after-volume");
-            let dir = self.base(source).join("pods").join(uid).join("written");
-            directory(&dir, 0o700)?;
-            replace(&dir.join(component(&volume.name)?), hash.as_bytes(), 0o600)?;
+            self.mark_written(uid, volume, source)?;
             failpoint::reached("after-volume-written");
         }
         result
+    }
+
+    /// Stores the hash of a volume. That of files is in memory, so that they are written again
+    /// after a reboot: a power cut may have emptied them.
+    fn mark_written(&self, uid: &str, volume: &VolumeSpec, source: &Source) -> io::Result<()> {
+        let name = component(&volume.name)?;
+        let dir = |base: &Path| base.join("pods").join(uid).join("written");
+        let is_files = matches!(source, Source::Files(_));
+        if is_files {
+            // An earlier release kept it on the disk.
+            let _absent = fs::remove_file(dir(&self.root).join(name));
+        }
+        let dir = dir(if is_files { &self.memory } else { self.base(source) });
+        directory(&dir, 0o700)?;
+        replace(&dir.join(name), volume.hash().as_bytes(), 0o600)
     }
 
     fn base(&self, source: &Source) -> &Path {

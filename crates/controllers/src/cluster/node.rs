@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch, pods};
 use k8s_openapi::{
-    api::core::v1::{Node, NodeCondition, Pod, PodCondition, Taint},
+    api::core::v1::{Node, NodeCondition, Pod, PodCondition, PodStatus, Taint},
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Time},
 };
 use model::{GroupKind, Key, NodeName, Object, Timestamp};
@@ -44,6 +44,10 @@ const GIVEN: &str = "node.mainstay.io/role-taints";
 const STATUS_UNKNOWN: &str = "NodeStatusUnknown";
 /// The condition reason of a pod that is not ready because its node is unreachable.
 const POD_NODE_NOT_READY: &str = health::NODE_NOT_READY;
+/// The reason and the message of a running pod on an unreachable node. kubectl prints the reason in
+/// place of the phase.
+const POD_UNKNOWN: &str = "Unknown";
+const POD_STALE: &str = "its node has stopped reporting";
 /// The percentage of not-ready nodes at or above which no pod is evicted: a control plane or
 /// network failure is then more likely than so many node failures (Kubernetes' unhealthy zone
 /// threshold, for 3 or more nodes).
@@ -251,18 +255,16 @@ fn mark_unreachable(
     annotations.insert(SAVED_CONDITIONS.to_owned(), before);
     let message = format!("Node {} status is now: NodeNotReady", object.key().name);
     batch.event(object, NAME, "NodeNotReady", message);
-    for (pod_object, pod) in pods_of(view, object) {
-        if pods::is_ready(pod) && !pods::is_over(pod) {
-            set_ready(
-                pod_object,
-                pod,
-                "False",
-                Some(POD_NODE_NOT_READY),
-                inputs.now.to_time(),
-                batch,
-            );
+    for (pod_object, pod) in pods_of(view, object).filter(|(_, pod)| !pods::is_over(pod)) {
+        let mut status = pod.status.clone().unwrap_or_default();
+        if status.phase.as_deref() == Some("Running") {
+            (status.reason, status.message) = (Some(POD_UNKNOWN.into()), Some(POD_STALE.into()));
+        }
+        if pods::is_ready(pod) {
+            set_ready(&mut status, "False", Some(POD_NODE_NOT_READY), inputs.now.to_time());
             batch.warning(pod_object, NAME, "NodeNotReady", "Node is not ready".to_owned());
         }
+        update_status(pod_object, pod, &status, batch);
     }
 }
 
@@ -288,9 +290,14 @@ fn speak_again(
         let ready = pods::condition(pod, "Ready");
         let ours = ready.is_some_and(|c| c.reason.as_deref() == Some(POD_NODE_NOT_READY));
         let runs = pods::condition(pod, "ContainersReady").is_none_or(|c| c.status == "True");
-        if ours && runs && !pods::is_over(pod) {
-            set_ready(pod_object, pod, "True", None, now.clone(), batch);
+        let mut status = pod.status.clone().unwrap_or_default();
+        if status.message.take_if(|text| text == POD_STALE).is_some() {
+            status.reason = None;
         }
+        if ours && runs && !pods::is_over(pod) {
+            set_ready(&mut status, "True", None, now.clone());
+        }
+        update_status(pod_object, pod, &status, batch);
     }
 }
 
@@ -300,15 +307,13 @@ fn pods_of<'a>(view: &'a View, node: &Object) -> impl Iterator<Item = (&'a Objec
     pods.into_iter().filter_map(|o| Some((o, o.view::<Pod>()?)))
 }
 
-fn set_ready(
-    object: &Object,
-    pod: &Pod,
-    status: &str,
-    reason: Option<&str>,
-    now: Time,
-    batch: &mut Batch,
-) {
-    let mut pod_status = pod.status.clone().unwrap_or_default();
+fn update_status(object: &Object, pod: &Pod, status: &PodStatus, batch: &mut Batch) {
+    if pod.status.as_ref().is_some_and(|live| live != status) {
+        batch.status(object, status);
+    }
+}
+
+fn set_ready(pod_status: &mut PodStatus, status: &str, reason: Option<&str>, now: Time) {
     let conditions = pod_status.conditions.get_or_insert_default();
     let set = |c: &mut PodCondition| {
         c.status = status.to_owned();
@@ -317,7 +322,6 @@ fn set_ready(
         c.last_transition_time = Some(now.clone());
     };
     conditions.iter_mut().filter(|c| c.type_ == "Ready").for_each(set);
-    batch.status(object, &pod_status);
 }
 
 pub(super) fn node_taints(node: &Node) -> &[Taint] {

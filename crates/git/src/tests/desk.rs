@@ -15,7 +15,11 @@ fn working_tree_is_read_as_an_in_memory_commit() {
     let work = world.work();
     let write = |path: &str, text: &str| fs::write(work.join(path), text).unwrap();
     let desk = || Worktree::discover(&work).unwrap().unwrap();
-    assert_eq!(desk().draft(&person()).unwrap(), first, "nothing differs");
+    assert_eq!(
+        desk().draft(&person(), &|paths, _| paths.clone()).unwrap(),
+        first,
+        "nothing differs"
+    );
     write("a.yaml", "a: 2\n");
     write(".gitignore", "ignored.yaml\n");
     write("ignored.yaml", "i: 1\n");
@@ -29,7 +33,7 @@ fn working_tree_is_read_as_an_in_memory_commit() {
     let before = state();
 
     let desk = desk();
-    let draft = desk.draft(&person()).unwrap();
+    let draft = desk.draft(&person(), &|paths, _| paths.clone()).unwrap();
     assert!(draft != first && desk.has(&first) && !desk.has(&super::id(&"7".repeat(40))));
     mirror.take_pack(&desk.pack(Some(&first), &draft).unwrap()).unwrap();
     let reader = mirror.reader().unwrap();
@@ -41,7 +45,7 @@ fn working_tree_is_read_as_an_in_memory_commit() {
 
     // A directory is read on its own, ignoring the enclosing repository.
     let alone = Worktree::without_repository(&work.join("sub")).unwrap();
-    let whole = alone.draft(&person()).unwrap();
+    let whole = alone.draft(&person(), &|paths, _| paths.clone()).unwrap();
     let other = world.mirror("other");
     other.take_pack(&alone.pack(None, &whole).unwrap()).unwrap();
     let read = other.reader().unwrap().read_path(&whole, "new.yaml").unwrap();
@@ -49,10 +53,37 @@ fn working_tree_is_read_as_an_in_memory_commit() {
     assert!(!work.join("sub/.git").exists(), "nothing is left beside the files");
 
     let bare = Worktree::discover(&world.origin()).unwrap().unwrap();
-    let refused = bare.draft(&person()).unwrap_err();
+    let refused = bare.draft(&person(), &|paths, _| paths.clone()).unwrap_err();
     assert!(matches!(refused, Error::Argument { .. }), "{refused:?}");
     assert_eq!(bare.revision("main~0"), Some(first));
     assert_eq!(bare.revision("nowhere"), None);
     let nowhere = tempfile::tempdir().unwrap();
     assert!(Worktree::discover(nowhere.path()).unwrap().is_none());
+}
+
+#[test]
+fn unselected_files_keep_their_committed_content_and_large_ones_are_named() {
+    let world = World::new();
+    let first = world.commit(&[("a.yaml", "1"), ("edited.txt", "1"), ("staged.txt", "1")], "first");
+    let work = world.work();
+    for path in ["a.yaml", "edited.txt", "staged.txt", "added.txt", ".env"] {
+        fs::write(work.join(path), "2").unwrap();
+    }
+    git(&work, &["add", "staged.txt", "added.txt"]);
+    fs::File::create(work.join("dump.bin")).unwrap().set_len(1 << 40).unwrap();
+    let draft = |ending: &str| {
+        let tree = Worktree::discover(&work).unwrap().unwrap();
+        let draft = tree.draft(&person(), &|paths, _| {
+            paths.iter().filter(|path| path.ends_with(ending)).cloned().collect()
+        });
+        draft.map(|commit| (tree, commit))
+    };
+
+    let (tree, commit) = draft(".yaml").unwrap();
+    let file = |path| tree.reader().unwrap().read_path(&commit, path).unwrap().unwrap_or_default();
+    let files = ["a.yaml", "edited.txt", "staged.txt", "added.txt", ".env"].map(file);
+    assert_eq!(files, ["2", "1", "1", "", ""].map(str::as_bytes));
+    assert_eq!(draft(".none").unwrap().1, first);
+    let refusal = draft(".bin").map(drop).unwrap_err().to_string();
+    assert!(refusal.contains("dump.bin"), "{refusal}");
 }

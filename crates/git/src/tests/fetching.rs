@@ -392,6 +392,62 @@ fn corrupt_mirror_is_cloned_again() {
     assert!(!mirror.fetch(WITHIN).unwrap().repaired);
 }
 
+/// A file that was written shortly before a power cut may be empty, or filled with zeros.
+#[test]
+fn mirror_recovers_from_a_power_cut_in_any_of_its_files() {
+    let world = World::new();
+    world.commit(&[("a.yaml", "a: 1\n"), ("b/c.yaml", "c: 1\n")], "first");
+    let dir = world.dir.path().join("mirror");
+    let damages: [fn(&Path, usize); 3] = [
+        |path, _| fs::write(path, "").unwrap(),
+        |path, bytes| fs::write(path, vec![0; bytes]).unwrap(),
+        |path, _| fs::write(path.with_added_extension("lock"), "").unwrap(),
+    ];
+    let mut damaged = Vec::new();
+    for (round, damage) in damages.into_iter().enumerate() {
+        for number in 0.. {
+            drop(fs::remove_dir_all(&dir));
+            world.mirror("mirror").fetch(WITHIN).unwrap();
+            let old = world.commit(&[("a.yaml", &format!("old: {round}.{number}"))], "before");
+            world.mirror("mirror").fetch(WITHIN).unwrap();
+            let files = files_below(&dir);
+            let Some(file) = files.get(number) else { break };
+            let bytes = fs::read(file).unwrap();
+            fs::remove_file(file).unwrap();
+            fs::write(file, &bytes).unwrap();
+            damage(file, bytes.len());
+            let new = world.commit(&[("a.yaml", &format!("new: {round}.{number}"))], "after");
+
+            let mirror = world.mirror("mirror");
+            let sync = || -> Result<(), Error> {
+                assert_eq!(mirror.fetch(WITHIN)?.tip, new);
+                let reader = mirror.reader()?;
+                for commit in [&old, &new] {
+                    let files = reader.files(commit, "", &is_yaml, &limits())?.files;
+                    files.iter().try_for_each(|file| reader.read(file.blob).map(drop))?;
+                }
+                Ok(())
+            };
+            // A read finds the damage, and the next fetch repairs it.
+            sync().or_else(|_| sync()).unwrap_or_else(|error| panic!("{round}, {file:?}: {error}"));
+            damaged.push(file.clone());
+            git(&world.work(), &["reset", "--quiet", "--hard", "HEAD~2"]);
+            git(&world.work(), &["push", "--quiet", "--force", "origin", "HEAD:main"]);
+            git(&world.origin(), &["prune"]);
+        }
+    }
+    assert!(damaged.iter().any(|file| file.ends_with("refs/mainstay/tip")), "{damaged:?}");
+}
+
+fn files_below(dir: &Path) -> Vec<std::path::PathBuf> {
+    let mut paths = Vec::from_iter(fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()));
+    paths.sort();
+    paths
+        .into_iter()
+        .flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] })
+        .collect()
+}
+
 #[test]
 fn corrupt_remote_leaves_the_mirror_intact() {
     let world = World::new();

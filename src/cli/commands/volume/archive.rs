@@ -52,7 +52,7 @@ pub(crate) fn open(path: &Path, key: Option<&Path>) -> Result<Box<dyn Read + Sen
     }
     let hint = "specify the private key file with --age-key";
     let key = key.ok_or_else(|| wrong(path, "the archive is encrypted").hint(hint))?;
-    let text = fs::read_to_string(key).map_err(|e| wrong(key, e))?;
+    let text = crate::cli::daemon::machine::read_text(key).map_err(|e| wrong(key, e))?;
     let keyring = Keyring::parse(&text).map_err(|why| wrong(key, why))?;
     Ok(Box::new(keyring.decrypt_stream(file).map_err(|e| wrong(path, e))?))
 }

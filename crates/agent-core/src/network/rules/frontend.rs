@@ -15,8 +15,8 @@ pub struct Front {
     pub port: u16,
 }
 
-/// The endpoints behind each UDP front end.
-pub type UdpFronts = imbl::OrdMap<Front, BTreeSet<SocketAddr>>;
+/// The endpoints behind each front end of one protocol.
+pub type Fronts = imbl::OrdMap<Front, BTreeSet<SocketAddr>>;
 
 /// The iptables name of the protocol; `None` for an unknown protocol.
 pub(super) fn protocol(name: Option<&str>) -> Option<&'static str> {

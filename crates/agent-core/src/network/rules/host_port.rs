@@ -8,7 +8,7 @@ use model::Cidr;
 
 use super::{
     family::Family,
-    frontend::{Front, UdpFronts, protocol},
+    frontend::{Front, Fronts, protocol},
     names::in_comment,
 };
 
@@ -82,9 +82,9 @@ impl HostPort {
         self.to.ip()
     }
 
-    /// Records the front end and the endpoint of this port, if it is UDP.
-    pub(super) fn put_front(&self, fronts: &mut UdpFronts) {
-        if self.protocol == "udp" {
+    /// Records the front end and the endpoint of this port, if it has this protocol.
+    pub(super) fn put_front(&self, protocol: &str, fronts: &mut Fronts) {
+        if self.protocol == protocol {
             let front = Front { address: self.address, port: self.port };
             fronts.entry(front).or_default().insert(self.to);
         }

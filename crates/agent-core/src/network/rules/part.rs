@@ -7,7 +7,7 @@ use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};
 use super::{
     endpoints,
     facts::{Facts, ProxyMode},
-    frontend::{Front, UdpFronts},
+    frontend::{Front, Fronts},
     nftables,
     ruleset::Ruleset,
     service::{self, Port},
@@ -23,7 +23,8 @@ pub(super) struct Part {
     pub(super) chains: Ruleset,
     /// The elements and chains in the table of nftables.
     pub(super) table: nftables::Contents,
-    pub(super) udp: UdpFronts,
+    pub(super) udp: Fronts,
+    pub(super) tcp: Fronts,
     /// Where clients reach the Services, with the protocol.
     pub(super) fronts: BTreeSet<(Front, &'static str)>,
 }
@@ -49,7 +50,8 @@ impl Part {
             ProxyMode::Nftables => part.table = nftables::render(facts, &ports),
         }
         for port in &ports {
-            port.put_fronts(&mut part.udp);
+            port.put_fronts("udp", &mut part.udp);
+            port.put_fronts("tcp", &mut part.tcp);
             part.fronts.extend(port.entrances().iter().map(|to| (to.front, port.protocol)));
         }
         part

@@ -6,7 +6,7 @@ use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};
 
 use super::{
     facts::{Facts, ProxyMode},
-    frontend::UdpFronts,
+    frontend::Fronts,
     nftables,
     part::Part,
     ruleset::Ruleset,
@@ -22,20 +22,25 @@ pub struct Program {
     pub table: Option<Arc<nftables::Contents>>,
     /// The UDP front ends with their endpoints. UDP flows are never closed, so their tracking
     /// entries must be dropped explicitly (see [`stale`](fn@super::stale)).
-    pub udp: UdpFronts,
+    pub udp: Fronts,
+    /// The same for TCP, where only the entries of unanswered connections are dropped.
+    pub tcp: Fronts,
 }
 
 impl Program {
     /// The program of a node whose Services are all in `part`, with the chains that they share.
     pub(super) fn of(facts: &Facts<IpAddr>, part: Part, shared: &Ruleset) -> Self {
-        let Part { chains: mut rules, mut table, mut udp, .. } = part;
+        let Part { chains: mut rules, mut table, mut udp, mut tcp, .. } = part;
         rules.add(shared);
         let has_table = facts.mode == ProxyMode::Nftables;
         if has_table {
             nftables::complete(&mut table, facts);
         }
-        facts.host_ports().for_each(|port| port.put_front(&mut udp));
-        Self { rules, table: has_table.then(|| table.into()), udp }
+        for port in facts.host_ports() {
+            port.put_front("udp", &mut udp);
+            port.put_front("tcp", &mut tcp);
+        }
+        Self { rules, table: has_table.then(|| table.into()), udp, tcp }
     }
 }
 

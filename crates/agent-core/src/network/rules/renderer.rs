@@ -138,6 +138,7 @@ impl Sum {
     fn add(&mut self, part: &Part) {
         self.part.chains.add(&part.chains);
         self.part.udp.extend(part.udp.clone());
+        self.part.tcp.extend(part.tcp.clone());
         self.part.table.add(&part.table);
         for name in part.table.shareable() {
             *self.uses.entry(name.into()).or_default() += 1;
@@ -147,6 +148,7 @@ impl Sum {
     fn subtract(&mut self, part: &Part) {
         self.part.chains.subtract(&part.chains);
         part.udp.keys().for_each(|front| drop(self.part.udp.remove(front)));
+        part.tcp.keys().for_each(|front| drop(self.part.tcp.remove(front)));
         for name in part.table.shareable() {
             if let Some(count) = self.uses.get_mut(name) {
                 *count -= 1;

@@ -9,7 +9,7 @@ use model::{Address, Cidr};
 use super::{
     endpoints::{ByService, Scope, Usable, usable},
     family::Family,
-    frontend::{Front, UdpFronts, protocol},
+    frontend::{Front, Fronts, protocol},
 };
 
 /// Default number of seconds for which a client keeps its endpoint (three hours, as in Kubernetes).
@@ -235,9 +235,9 @@ impl<'a> Port<'a> {
         inside.chain(outside).chain(node).collect()
     }
 
-    /// Records the front ends and endpoints of this port, if it is UDP.
-    pub(super) fn put_fronts(&self, fronts: &mut UdpFronts) {
-        if self.protocol != "udp" {
+    /// Records the front ends and endpoints of this port, if it has this protocol.
+    pub(super) fn put_fronts(&self, protocol: &str, fronts: &mut Fronts) {
+        if self.protocol != protocol {
             return;
         }
         for entrance in self.entrances() {

@@ -439,7 +439,7 @@ fn dns() -> Service {
     )
 }
 
-fn udp(endpoints: &[&str]) -> UdpFronts {
+fn udp(endpoints: &[&str]) -> Fronts {
     build(&facts(), &[dns()], &[slice("dns", "dns", 5353, endpoints)]).udp
 }
 
@@ -471,7 +471,7 @@ fn udp_flows_to_gone_endpoints_are_stale() {
     "#]],
     );
     check_stale(
-        stale(&one, &UdpFronts::new()),
+        stale(&one, &Fronts::new()),
         expect![[r#"
         *:30053 -> 10.244.1.5:5353
         10.96.0.10:53 -> 10.244.1.5:5353
@@ -484,7 +484,7 @@ fn udp_flows_to_gone_endpoints_are_stale() {
         10.96.0.10:53 -> *
     "#]],
     );
-    check_stale(stale(&UdpFronts::new(), &udp(&[])), expect![[""]]);
+    check_stale(stale(&Fronts::new(), &udp(&[])), expect![[""]]);
 }
 
 #[test]

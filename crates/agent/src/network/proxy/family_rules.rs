@@ -1,4 +1,4 @@
-//! Programs the rules of one address family, and drops the UDP flows that no longer match.
+//! Programs the rules of one address family, and drops the flows that no longer match.
 //!
 //! In: the facts of the node and the cluster's Services. Out: the kernel follows them, or an error
 //! in one line.
@@ -6,7 +6,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use agent_core::network::{
-    rules::{Facts, Family, Renderer, UdpFronts, stale},
+    rules::{Facts, Family, Fronts, Renderer, stale},
     services::Services,
 };
 
@@ -25,7 +25,9 @@ pub(super) struct FamilyRules {
     has_leftovers: bool,
     conntrack: Conntrack,
     /// The UDP front ends of the rules in the kernel; unknown at the start.
-    udp: Option<UdpFronts>,
+    udp: Option<Fronts>,
+    /// The same for TCP.
+    tcp: Option<Fronts>,
 }
 
 impl FamilyRules {
@@ -41,6 +43,7 @@ impl FamilyRules {
             has_leftovers: true,
             conntrack,
             udp: None,
+            tcp: None,
         }
     }
 
@@ -66,6 +69,9 @@ impl FamilyRules {
         };
         dropped.map_err(|e| chain(&e))?;
         self.udp = Some(program.udp);
+        let dropped = self.conntrack.drop_unanswered(self.tcp.as_ref(), &program.tcp).await;
+        dropped.map_err(|e| chain(&e))?;
+        self.tcp = Some(program.tcp);
         Ok(())
     }
 

@@ -21,7 +21,7 @@ use bollard::{
         ContainerCreateBody, ContainerUpdateBody, DeviceMapping, DriverData, EndpointIpamConfig,
         EndpointSettings, HealthConfig, HostConfig, HostConfigLogConfig, Mount as BindMount,
         MountBindOptions, MountBindOptionsPropagationEnum, MountImageOptions, MountType,
-        MountVolumeOptions, MountVolumeOptionsDriverConfig, NetworkingConfig,
+        MountVolumeOptions, MountVolumeOptionsDriverConfig, NetworkingConfig, ResourcesUlimits,
     },
 };
 
@@ -249,6 +249,8 @@ pub(super) struct NodeParts {
     pub(super) cgroup_parent: Option<String>,
     /// The OOM score: the kernel kills containers with a high score first when memory is short.
     pub(super) oom_score_adj: i64,
+    /// The limit on open files, if Docker's default is too low.
+    pub(super) open_files: Option<ResourcesUlimits>,
 }
 
 /// The node's block devices for the volumes of a container.
@@ -343,6 +345,7 @@ fn host_config(
         // The same as the memory limit, so there is no swap.
         memory_swap: set(limits.memory_bytes),
         oom_score_adj: Some(node.oom_score_adj),
+        ulimits: node.open_files.map(|limit| vec![limit]),
         cgroup_parent: node.cgroup_parent,
         userns_mode: users_mode(pod.users),
         runtime: pod.runtime.clone(),

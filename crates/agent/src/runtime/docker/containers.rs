@@ -12,7 +12,7 @@ use agent_core::{
     runtime::{ContainerRequest, Error},
 };
 use bollard::{
-    models::{ContainerCreateBody, ContainerSummary, Mount, MountType},
+    models::{ContainerCreateBody, ContainerSummary, Mount, MountType, ResourcesUlimits},
     query_parameters::{
         CreateContainerOptionsBuilder, EventsOptionsBuilder, InspectContainerOptionsBuilder,
         KillContainerOptionsBuilder, ListContainersOptionsBuilder, RemoveContainerOptionsBuilder,
@@ -24,7 +24,7 @@ use super::{
     bodies::{self, NodeParts, container_body, container_name, sandbox_body},
     client::{CALL_TIMEOUT, DockerRuntime, PING_TIMEOUT, READ_TIMEOUT},
     inspect::container_info,
-    sweep,
+    open_files, sweep,
 };
 use crate::{
     failpoint,
@@ -127,6 +127,7 @@ impl ContainerService for DockerRuntime {
             security: self.security_options(&spec.security, seccomp_profile).await?,
             cgroup_parent: config.cgroup_parent,
             oom_score_adj: self.oom_score_adj(spec.limits.oom_score_adj),
+            open_files: self.open_files(&make.sandbox).await?,
         };
         let body = container_body(want, spec, make, parts)?;
         let name = container_name(&make.name, want, make.attempt);
@@ -275,6 +276,14 @@ impl DockerRuntime {
     async fn load_sandbox_image(&self) -> Result<(), Error> {
         let tar = pause_image::sandbox().map_err(|e| Error::Refused(e.to_string()))?;
         self.load_image(tar).await
+    }
+
+    /// The limit on open files for a container. Its sandbox shows Docker's default.
+    async fn open_files(&self, sandbox: &str) -> Result<Option<ResourcesUlimits>, Error> {
+        let seen = self.call(READ_TIMEOUT, self.client.inspect_container(sandbox, None)).await?;
+        let pid = seen.state.and_then(|state| state.pid).unwrap_or_default();
+        let limits = std::fs::read_to_string(format!("/proc/{pid}/limits"));
+        Ok(open_files::raised(&limits.unwrap_or_default()))
     }
 
     fn oom_score_adj(&self, wanted: i64) -> i64 {

@@ -11,6 +11,7 @@ mod inspect;
 mod logins;
 pub mod multiplex;
 mod network;
+mod open_files;
 mod preflight;
 mod stats;
 mod streams;
