@@ -51,6 +51,20 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-
 subjects: [{kind: ServiceAccount, name: operator, namespace: default}]
 ";
 
+/// A webhook for Secrets that selects none of them.
+const WEBHOOK: &str = "\
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: guard}
+webhooks:
+- name: guard.example.org
+  admissionReviewVersions: [v1]
+  sideEffects: None
+  objectSelector: {matchLabels: {guarded: 'true'}}
+  rules: [{apiGroups: [''], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [secrets]}]
+  clientConfig: {service: {namespace: default, name: guard}}
+";
+
 const STORE: &str =
     "apiVersion: example.org/v1\nkind: Store\nmetadata:\n  name: db\nspec:\n  size: 1\n";
 

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use super::{Cluster, STORE, assert_has};
+use super::{Cluster, STORE, WEBHOOK, assert_has};
 
 const VOLUME: &str = "\
 apiVersion: v1
@@ -105,4 +105,17 @@ fn rebuild_restores_what_the_operator_generated_or_waits_for_the_key() {
         locked.mainstay("status").contains("RecordUnreadable")
     });
     assert_has(&locked.kubectl("get store db").unwrap_err(), "doesn't have a resource type");
+}
+
+#[test]
+fn rebuild_restores_the_ca_bundle_of_a_webhook() {
+    let Some(cluster) = Cluster::up() else { return };
+    const OBJECT: &str = "validatingwebhookconfiguration guard";
+    cluster.push("webhook.yaml", WEBHOOK);
+    let patch = json!({ "webhooks": [{ "name": "guard.example.org", "clientConfig": { "caBundle": "Q0E=" } }] });
+    cluster.operator(&format!("patch {OBJECT} -p {patch}"), "").unwrap();
+    cluster.world.until("the record is pushed", || cluster.pushed_record().contains("Q0E="));
+    let rebuilt = cluster.rebuild(&cluster.key());
+    rebuilt.synced();
+    assert_eq!(rebuilt.get(OBJECT, ".webhooks[0].clientConfig.caBundle"), "Q0E=");
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Cluster, STORE, USER, assert_has};
+use super::{Cluster, STORE, USER, WEBHOOK, assert_has};
 
 #[test]
 fn objects_and_unset_fields_need_no_git_host_and_survive_commits() {
@@ -40,6 +40,18 @@ fn objects_and_unset_fields_need_no_git_host_and_survive_commits() {
     let tip = cluster.tip();
     cluster.kubectl(r#"patch store db --type=merge -p {"spec":{"image":null}}"#).unwrap();
     assert_eq!((cluster.get("store db", ".spec.image"), cluster.tip()), (String::new(), tip));
+}
+
+#[test]
+fn runtime_fields_stay_when_an_object_that_webhooks_review_moves_in_its_file() {
+    let Some(cluster) = Cluster::up() else { return };
+    let secret = "{apiVersion: v1, kind: Secret, metadata: {name: ca}}\n";
+    cluster.push("webhook.yaml", WEBHOOK);
+    cluster.push("ca.yaml", secret);
+    cluster.operator_patches("secret ca", json!({ "stringData": { "key": "first" } })).unwrap();
+    cluster.push("ca.yaml", &format!("# A comment\n{secret}"));
+    cluster.push("ca.yaml", &secret.replace("name: ca", "name: ca, labels: {team: shop}"));
+    assert_eq!(cluster.secret("ca", "key"), "first");
 }
 
 #[test]

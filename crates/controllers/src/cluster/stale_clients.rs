@@ -87,7 +87,9 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let lacks_pod =
         owner.is_some_and(|owner| (siblings.len() as u64) < health::of_status(owner).desired);
     let mut batch = Batch::default();
-    if lacks_pod || siblings.into_iter().any(comes_first) {
+    // No new pod is scheduled before the nodes are back, and a source may need this pod's webhook.
+    let awaits_nodes = || crate::survivors::awaited(view, inputs.now) > 0;
+    if lacks_pod || awaits_nodes() || siblings.into_iter().any(comes_first) {
         return batch.into_result(Some(inputs.now.plus_seconds(RECHECK_SECONDS)));
     }
     let message = "Replacing the pod, whose API client belongs to the previous cluster";

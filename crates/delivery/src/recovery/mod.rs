@@ -12,8 +12,13 @@ mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::{
-    ConfigMap, Namespace, PersistentVolume, PersistentVolumeClaim, Secret,
+use k8s_openapi::{
+    api::{
+        admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration},
+        core::v1::{ConfigMap, Namespace, PersistentVolume, PersistentVolumeClaim, Secret},
+    },
+    apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
+    kube_aggregator::pkg::apis::apiregistration::v1::APIService,
 };
 use kinds::{Commit, ownership::has_annotations};
 use model::{CommitId, GroupKind, Key, Object};
@@ -35,7 +40,19 @@ pub fn affects_export(object: &Object) -> bool {
     record::holds_data(key)
         || key.is::<Namespace>()
         || key.is::<Commit>()
-        || kinds::is_workload(key) && has_annotations(object)
+        || (kinds::is_workload(key) || with_ca_bundle().contains(&key.kind))
+            && has_annotations(object)
+}
+
+/// The kinds into which operators inject the CA of their servers. Without it, no webhook would
+/// answer in a rebuilt cluster before new pods run, and those wait for the commits of all sources.
+fn with_ca_bundle() -> [GroupKind; 4] {
+    [
+        GroupKind::of::<MutatingWebhookConfiguration>(),
+        GroupKind::of::<ValidatingWebhookConfiguration>(),
+        GroupKind::of::<CustomResourceDefinition>(),
+        GroupKind::of::<APIService>(),
+    ]
 }
 
 /// The objects that may have a record. Without its restart markers, a workload would have another
@@ -46,8 +63,12 @@ fn recorded_kinds(view: &View) -> impl Iterator<Item = &Object> {
         GroupKind::of::<PersistentVolumeClaim>(),
         GroupKind::of::<PersistentVolume>(),
     ];
-    let workloads = crate::health::workloads(view).filter_map(|key| view.object(key));
-    kinds.into_iter().flat_map(|kind| view.of_kind(&kind, None)).chain(workloads)
+    let injected = with_ca_bundle().into_iter().flat_map(|kind| view.origins_of(&kind));
+    let from_git = crate::health::workloads(view).chain(injected.map(|(key, _)| key));
+    kinds
+        .into_iter()
+        .flat_map(|kind| view.of_kind(&kind, None))
+        .chain(from_git.filter_map(|key| view.object(key)))
 }
 
 /// The records that a rebuilt cluster needs: those of the live objects, and the stored ones.

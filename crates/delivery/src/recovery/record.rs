@@ -149,6 +149,10 @@ fn runtime_part(live: &Object) -> Option<Value> {
     if let Some(template) = live.value().pointer_mut("/spec/template") {
         value["spec"]["template"] = template.take();
     }
+    // The same goes for a CA bundle and its webhook.
+    if let Some(webhooks) = live.value().get_mut("webhooks") {
+        value["webhooks"] = webhooks.take();
+    }
     fields.copy(&live.value(), &mut value);
     fields.annotate(&mut value);
     Some(value)

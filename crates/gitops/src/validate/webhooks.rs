@@ -67,7 +67,11 @@ fn keep_earlier_mutations(view: &View, candidate: &mut Candidate) -> Result<(), 
             && info.is_some_and(|info| concerns(view, info))
             && let Some(live) = unchanged(view, desired)
         {
-            desired.object = Object::from_value(&kinds::as_manifest(live.value()))?;
+            let mut value = kinds::as_manifest(live.value());
+            // Without them, the runtime fields would count as Git's, and the next change would
+            // delete them.
+            kinds::ownership::reset_annotations(&mut value, Some(live));
+            desired.object = Object::from_value(&value)?;
         }
     }
     Ok(())
