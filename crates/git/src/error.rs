@@ -10,6 +10,19 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// Why a call failed. The caller handles each variant differently.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    /// The changed files of a working tree exceed a limit.
+    #[error(
+        "{path} has {bytes} bytes, and the changed files exceed a limit of {bytes_max}; list it in .gitignore, \
+         .mainstayignore or .helmignore"
+    )]
+    LargeFile {
+        /// The largest file.
+        path: String,
+        /// Its size.
+        bytes: u64,
+        /// The limit, for one file or for all.
+        bytes_max: u64,
+    },
     /// The repository URL is not supported. Not retried: the configuration must change.
     #[error("repository URL {url:?}: {reason}")]
     Url {

@@ -75,7 +75,7 @@ pub use tree::{
     Files, Limits, PATH_BYTES_MAX, TREE_DEPTH_MAX,
 };
 pub use verify::{Keys, SIGNED_COMMITS_MAX, SigningKey, public_key};
-pub use worktree::{Selector, Worktree};
+pub use worktree::{Selector, Worktree, WorktreeFiles};
 
 /// The ref with mainstay's notes on commits of the tracked branch (`git log
 /// --show-notes=mainstay`).

@@ -27,10 +27,18 @@ const MEMORY_PRIORITY: i32 = 1000;
 /// The message of a commit that holds the working tree.
 const MESSAGE: &str = "Working tree\n";
 
-/// Selects among the paths of a working tree. The function reads a small file, and returns nothing
-/// for any other path.
-pub type Selector<'a> =
-    dyn Fn(&BTreeSet<String>, &dyn Fn(&str) -> Vec<u8>) -> BTreeSet<String> + 'a;
+/// The files of a working tree, without those that Git ignores.
+pub struct WorktreeFiles<'a> {
+    /// Their paths.
+    pub paths: &'a BTreeSet<String>,
+    /// Whether the checked-out commit lacks a file.
+    pub is_new: &'a dyn Fn(&str) -> bool,
+    /// The content of a small file; nothing for any other path.
+    pub read: &'a dyn Fn(&str) -> Vec<u8>,
+}
+
+/// Selects the files whose changes a draft has.
+pub type Selector<'a> = dyn Fn(&WorktreeFiles<'_>) -> BTreeSet<String> + 'a;
 
 /// A user's working tree.
 pub struct Worktree {
@@ -117,14 +125,20 @@ impl Worktree {
         );
         let mut changed = Vec::new();
         stage(&mut index, |path| {
-            changed.push(path.to_owned());
+            changed.extend((!is_nested_clone(path)).then(|| path.to_owned()));
             false
         })?;
         paths.extend(changed.iter().cloned());
-        let selected = select(&paths, &|path| small_file(&top.join(path)));
+        let selected = select(&WorktreeFiles {
+            paths: &paths,
+            is_new: &|path| head.is_none_or(|head| head.get_path(Path::new(path)).is_err()),
+            read: &|path| small_file(&top.join(path)),
+        });
         // Deletions and links have no content, and rendering reports links.
-        let is_wanted =
-            |path: &str| selected.contains(path) || file_bytes(&top.join(path)).is_none();
+        let is_wanted = |path: &str| {
+            selected.contains(path)
+                || !is_nested_clone(path) && file_bytes(&top.join(path)).is_none()
+        };
         check_sizes(top, changed.iter().filter(|path| selected.contains(*path)))?;
         stage(&mut index, is_wanted)?;
         self.unstage(&mut index, head, is_wanted)?;
@@ -177,6 +191,11 @@ fn stage(index: &mut Index, mut is_wanted: impl FnMut(&str) -> bool) -> Result<(
     Ok(index.add_all(["*"], IndexAddOption::DEFAULT, Some(&mut skips))?)
 }
 
+/// Whether a changed path is another repository, which libgit2 lists as a directory.
+fn is_nested_clone(path: &str) -> bool {
+    path.ends_with('/')
+}
+
 /// The size of a regular file.
 fn file_bytes(path: &Path) -> Option<u64> {
     path.symlink_metadata().ok().filter(|found| found.is_file()).map(|found| found.len())
@@ -191,16 +210,10 @@ fn small_file(path: &Path) -> Vec<u8> {
 fn check_sizes<'a>(top: &Path, paths: impl Iterator<Item = &'a String>) -> Result<()> {
     let sizes = Vec::from_iter(paths.filter_map(|path| Some((file_bytes(&top.join(path))?, path))));
     let total: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
-    match sizes.into_iter().max() {
-        Some((bytes, path)) if bytes > PUSH_BYTES_MAX as u64 || total > COMMIT_BYTES_MAX => {
-            Err(Error::Argument {
-                what: format!("file {path}"),
-                reason: format!(
-                    "it has {bytes} of the {total} changed bytes, and the limits are {PUSH_BYTES_MAX} and \
-                 {COMMIT_BYTES_MAX}; list it in .gitignore, .mainstayignore or .helmignore"
-                ),
-            })
-        }
-        _ => Ok(()),
+    let Some((bytes, path)) = sizes.into_iter().max() else { return Ok(()) };
+    let limits = [(bytes, PUSH_BYTES_MAX as u64), (total, COMMIT_BYTES_MAX)];
+    match limits.into_iter().find(|(size, limit)| size > limit) {
+        Some((_, bytes_max)) => Err(Error::LargeFile { path: path.clone(), bytes, bytes_max }),
+        None => Ok(()),
     }
 }

@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::{
     IGNORE_FILE, Ignore, Layout,
     helm::{CHART_FILE, HELM_IGNORE_FILE, HelmIgnore, join, resolve},
+    render_file,
 };
 
 /// The fields of a kustomization that list files which can name further files.
@@ -23,33 +24,81 @@ pub struct SourceFiles {
 }
 
 impl SourceFiles {
-    /// Those of `paths` that are manifests of the source, are named by a kustomization, or belong
-    /// to a chart. `read` is called only for kustomizations, their plugins, and ignore files.
+    /// Those of `paths` that are manifests of the source, or that its kustomizations and charts
+    /// read. A file that `is_private` must also look like a manifest, not only have the name of
+    /// one. `read` returns nothing for a large file.
     pub fn inputs(
         &self,
         paths: &BTreeSet<String>,
         read: &dyn Fn(&str) -> Vec<u8>,
+        is_private: &dyn Fn(&str) -> bool,
     ) -> BTreeSet<String> {
         let root = resolve("", self.directory.trim_matches('/')).unwrap_or_default();
         let ignore = Ignore::parse(&read(IGNORE_FILE));
-        let mut named = BTreeSet::from([IGNORE_FILE.to_owned()]);
+        let mut named = named_below(&root, paths, read);
+        named.insert(IGNORE_FILE.to_owned());
         named.extend(self.values_files.iter().filter_map(|name| resolve(&root, name).ok()));
-        for path in paths {
-            let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
-            if Layout::is_kustomization(path) {
-                named.insert(path.clone());
-                named.extend(named_by_kustomization(directory, &read(path), read));
-            } else if name == CHART_FILE {
-                let rules = HelmIgnore::parse(&read(&join(directory, HELM_IGNORE_FILE)));
-                let is_read = |path: &&String| {
-                    below(directory, path).is_some_and(|inner| !rules.excludes(inner))
-                };
-                named.extend(paths.iter().filter(is_read).cloned());
-            }
-        }
-        let is_manifest = |path: &str| below(&root, path).is_some() && ignore.is_manifest(path);
+        let is_manifest = |path: &str| {
+            below(&root, path).is_some()
+                && ignore.is_manifest(path)
+                && !(is_private(path) && render_file(path, &read(path)).foreign)
+        };
         paths.iter().filter(|path| named.contains(*path) || is_manifest(path)).cloned().collect()
     }
+}
+
+/// The paths that the kustomizations and charts below a directory name, also through bases and
+/// dependencies elsewhere.
+fn named_below(
+    root: &str,
+    paths: &BTreeSet<String>,
+    read: &dyn Fn(&str) -> Vec<u8>,
+) -> BTreeSet<String> {
+    let (mut named, mut directories) = (BTreeSet::new(), vec![root.to_owned()]);
+    let mut visited = BTreeSet::new();
+    while let Some(top) = directories.pop() {
+        for path in all_below(&top, paths) {
+            let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
+            let is_chart = name == CHART_FILE;
+            if !is_chart && !Layout::is_kustomization(path) || !visited.insert(path) {
+                continue;
+            }
+            if is_chart {
+                named.extend(chart_files(directory, paths, read).cloned());
+                directories.extend(local_dependencies(directory, read));
+            } else {
+                let own = named_by_kustomization(directory, &read(path), read);
+                directories.extend(own.iter().cloned());
+                named.extend(own.into_iter().chain([path.clone()]));
+            }
+        }
+    }
+    named
+}
+
+fn chart_files<'a>(
+    directory: &'a str,
+    paths: &'a BTreeSet<String>,
+    read: &dyn Fn(&str) -> Vec<u8>,
+) -> impl Iterator<Item = &'a String> + use<'a> {
+    let rules = HelmIgnore::parse(&read(&join(directory, HELM_IGNORE_FILE)));
+    all_below(directory, paths)
+        .filter(move |path| below(directory, path).is_some_and(|inner| !rules.excludes(inner)))
+}
+
+fn local_dependencies(chart: &str, read: &dyn Fn(&str) -> Vec<u8>) -> Vec<String> {
+    let documents =
+        [CHART_FILE, "requirements.yaml"].map(|name| parsed(&read(&join(chart, name)))).concat();
+    let relative = documents.iter().flat_map(strings).filter_map(|url| url.strip_prefix("file://"));
+    relative.filter_map(|path| resolve(chart, path).ok()).collect()
+}
+
+fn all_below<'a>(
+    directory: &str,
+    paths: &'a BTreeSet<String>,
+) -> impl Iterator<Item = &'a String> + use<'a> {
+    let prefix = join(directory, "");
+    paths.range(prefix.clone()..).take_while(move |path| path.starts_with(&prefix))
 }
 
 fn below<'a>(directory: &str, path: &'a str) -> Option<&'a str> {
@@ -99,11 +148,13 @@ mod tests {
 
     #[test]
     fn only_manifests_named_files_and_charts_are_inputs() {
-        let kustomization = "resources: [../../base]\ntransformers: [plugin.yaml]\n\
+        let kustomization = "resources: [../../base]\nhelmGlobals: {chartHome: ../../chart}\ntransformers: [plugin.yaml]\n\
                              secretGenerator: [{name: a, envs: [.env], files: [key=../tls.key]}]";
         let read = [
             (".mainstayignore", "dump.json"),
-            ("apps/web.yaml", ""),
+            ("apps/web.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: web}}"),
+            ("apps/too-large.yaml", ""),
+            ("library/Chart.yaml", ""),
             ("apps/shop/kustomization.yaml", kustomization),
             ("apps/shop/plugin.yaml", "{kind: PatchTransformer, path: patch.txt}"),
             ("apps/shop/patch.txt", ""),
@@ -111,7 +162,7 @@ mod tests {
             ("apps/tls.key", ""),
             ("base/kustomization.yaml", "resources: [db.yaml]"),
             ("base/db.yaml", ""),
-            ("chart/Chart.yaml", ""),
+            ("chart/Chart.yaml", "dependencies: [{repository: 'file://../library'}]"),
             ("chart/.helmignore", "*.gif"),
             ("chart/templates/_helpers.tpl", ""),
             ("prod.values", ""),
@@ -125,15 +176,20 @@ mod tests {
             "chart/demo.gif",
             "charter.txt",
         ];
-        let files = BTreeMap::from_iter(read.into_iter().chain(unread.map(|path| (path, ""))));
+        let foreign = [
+            ("apps/key.json", r#"{"private_key": "secret"}"#),
+            ("other/kustomization.yaml", "secretGenerator: [{name: a, envs: [.env]}]"),
+            ("other/.env", ""),
+        ];
+        let all = read.into_iter().chain(foreign).chain(unread.map(|path| (path, "")));
+        let files = BTreeMap::from_iter(all);
         let source = SourceFiles {
             directory: "./apps/".into(),
             values_files: vec!["../prod.values".into()],
         };
-        let inputs = source
-            .inputs(&files.keys().map(|path| (*path).to_owned()).collect(), &|path| {
-                files.get(path).copied().unwrap_or_default().into()
-            });
+        let paths = files.keys().map(|path| (*path).to_owned()).collect();
+        let content = |path: &str| files.get(path).copied().unwrap_or_default().into();
+        let inputs = source.inputs(&paths, &content, &|_| true);
         assert_eq!(inputs, BTreeSet::from(read.map(|(path, _)| path.to_owned())));
     }
 }

@@ -115,8 +115,8 @@ async fn source_files(client: &Client, source: &Selection) -> SourceFiles {
 }
 
 /// A commit with the changes in the files that rendering reads. No other file leaves this machine.
-pub(super) fn draft(tree: &Worktree, files: &SourceFiles) -> crate::git::Result<CommitId> {
-    tree.draft(&nobody(), &|paths, read| files.inputs(paths, read))
+fn draft(tree: &Worktree, files: &SourceFiles) -> crate::git::Result<CommitId> {
+    tree.draft(&nobody(), &|all| files.inputs(all.paths, all.read, all.is_new))
 }
 
 fn find(
@@ -166,7 +166,7 @@ fn stranger(desk: &Worktree, dir: &Path, running: Option<&CommitId>) -> Error {
 }
 
 /// The author of a draft, which is a commit of files that are not committed.
-fn nobody() -> Person {
+pub(super) fn nobody() -> Person {
     Person { name: "you".to_owned(), email: "you@localhost".to_owned(), at: machine::now() }
 }
 

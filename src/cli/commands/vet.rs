@@ -192,13 +192,18 @@ fn drafted(dir: &Path, options: &VetOptions) -> git::Result<(Worktree, CommitId,
     let (top, folder) = repository(dir);
     let draft = |tree: &Worktree, directory: &str| {
         let values_files = options.helm.iter().flat_map(|helm| helm.values_files.clone()).collect();
-        super::diff::draft(tree, &SourceFiles { directory: directory.to_owned(), values_files })
+        let files = SourceFiles { directory: directory.to_owned(), values_files };
+        // Nothing is sent anywhere, and the report lists the files of other tools.
+        tree.draft(&super::diff::nobody(), &|all| files.inputs(all.paths, all.read, &|_| false))
     };
     let around = Worktree::discover(&top).ok().flatten();
     let around = match around {
         Some(desk) if desk.ignores(&folder) => None,
         // Git may reject the repository: it belongs to another user, or a merge is in progress.
-        Some(desk) => draft(&desk, &folder).ok().map(|commit| (desk, commit)),
+        Some(desk) => match draft(&desk, &folder) {
+            Err(error @ git::Error::LargeFile { .. }) => return Err(error),
+            result => result.ok().map(|commit| (desk, commit)),
+        },
         None => {
             let desk = Worktree::without_repository(&top)?;
             Some((draft(&desk, &folder)?, desk)).map(|(commit, desk)| (desk, commit))

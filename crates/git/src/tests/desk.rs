@@ -16,7 +16,7 @@ fn working_tree_is_read_as_an_in_memory_commit() {
     let write = |path: &str, text: &str| fs::write(work.join(path), text).unwrap();
     let desk = || Worktree::discover(&work).unwrap().unwrap();
     assert_eq!(
-        desk().draft(&person(), &|paths, _| paths.clone()).unwrap(),
+        desk().draft(&person(), &|all| all.paths.clone()).unwrap(),
         first,
         "nothing differs"
     );
@@ -33,7 +33,7 @@ fn working_tree_is_read_as_an_in_memory_commit() {
     let before = state();
 
     let desk = desk();
-    let draft = desk.draft(&person(), &|paths, _| paths.clone()).unwrap();
+    let draft = desk.draft(&person(), &|all| all.paths.clone()).unwrap();
     assert!(draft != first && desk.has(&first) && !desk.has(&super::id(&"7".repeat(40))));
     mirror.take_pack(&desk.pack(Some(&first), &draft).unwrap()).unwrap();
     let reader = mirror.reader().unwrap();
@@ -45,7 +45,7 @@ fn working_tree_is_read_as_an_in_memory_commit() {
 
     // A directory is read on its own, ignoring the enclosing repository.
     let alone = Worktree::without_repository(&work.join("sub")).unwrap();
-    let whole = alone.draft(&person(), &|paths, _| paths.clone()).unwrap();
+    let whole = alone.draft(&person(), &|all| all.paths.clone()).unwrap();
     let other = world.mirror("other");
     other.take_pack(&alone.pack(None, &whole).unwrap()).unwrap();
     let read = other.reader().unwrap().read_path(&whole, "new.yaml").unwrap();
@@ -53,7 +53,7 @@ fn working_tree_is_read_as_an_in_memory_commit() {
     assert!(!work.join("sub/.git").exists(), "nothing is left beside the files");
 
     let bare = Worktree::discover(&world.origin()).unwrap().unwrap();
-    let refused = bare.draft(&person(), &|paths, _| paths.clone()).unwrap_err();
+    let refused = bare.draft(&person(), &|all| all.paths.clone()).unwrap_err();
     assert!(matches!(refused, Error::Argument { .. }), "{refused:?}");
     assert_eq!(bare.revision("main~0"), Some(first));
     assert_eq!(bare.revision("nowhere"), None);
@@ -69,12 +69,13 @@ fn unselected_files_keep_their_committed_content_and_large_ones_are_named() {
     for path in ["a.yaml", "edited.txt", "staged.txt", "added.txt", ".env"] {
         fs::write(work.join(path), "2").unwrap();
     }
+    git(&work, &["init", "--quiet", "vendor/clone"]);
     git(&work, &["add", "staged.txt", "added.txt"]);
     fs::File::create(work.join("dump.bin")).unwrap().set_len(1 << 40).unwrap();
     let draft = |ending: &str| {
         let tree = Worktree::discover(&work).unwrap().unwrap();
-        let draft = tree.draft(&person(), &|paths, _| {
-            paths.iter().filter(|path| path.ends_with(ending)).cloned().collect()
+        let draft = tree.draft(&person(), &|all| {
+            all.paths.iter().filter(|path| path.ends_with(ending)).cloned().collect()
         });
         draft.map(|commit| (tree, commit))
     };
