@@ -10,7 +10,7 @@ use agent_core::{
         firewall::{self, PodBridge},
     },
 };
-use model::Cidr;
+use model::{Cidr, Timestamp};
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, time::timeout};
 
@@ -148,10 +148,14 @@ async fn nft_list(netns: &Netns, what: &[&str]) -> Option<Value> {
 }
 
 /// Tells the servers why an agent has no session: it waits for the container runtime.
-pub(crate) async fn report_waiting_for_runtime(servers: &Servers, options: &Options) {
+pub(crate) async fn report_waiting_for_runtime(
+    servers: &Servers,
+    options: &Options,
+    since: Timestamp,
+) {
     let condition = json!({
         "type": RUNTIME_READY, "status": "False", "reason": "WaitingForRuntime",
-        "message": runtime_problem(options),
+        "message": runtime_problem(options), "lastTransitionTime": since.to_time(),
     });
     let path = format!("/api/v1/nodes/{}/status", options.node);
     if let Err(error) =

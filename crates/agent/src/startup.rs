@@ -371,9 +371,10 @@ impl Tls {
 /// The report is repeated, because the servers reset the conditions of a node without a session.
 async fn report_missing_docker(servers: &Servers, options: &Options) -> Infallible {
     const EVERY: Duration = Duration::from_secs(5);
+    let since = clock::now();
     loop {
         tokio::time::sleep(EVERY).await;
-        crate::host_checks::report_waiting_for_runtime(servers, options).await;
+        crate::host_checks::report_waiting_for_runtime(servers, options, since).await;
     }
 }
 

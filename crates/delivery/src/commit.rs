@@ -4,7 +4,10 @@
 //! back depends only on its own rollout (`rollout_status`), which continues when a later commit
 //! runs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::api::{
@@ -13,7 +16,7 @@ use k8s_openapi::api::{
 };
 use kinds::{
     Commit, CommitState, CommitStatus, GitSource, RevertState, RolloutState, UnpushedCommits,
-    node_fault::casting_doubt,
+    node_fault,
 };
 use model::{CommitId, CommitName, GroupKind, Key, Object, Timestamp};
 use state::{Change, Command, Head, OutboxItem, View};
@@ -22,6 +25,7 @@ use crate::{
     blocked, canaries, commit_conditions, commit_timings, failure,
     failure::{PROBLEMS_MAX, RevertOutcome},
     health::{AWAY_SECONDS, NODE_FAULT, health_summary, is_current, unconfirmed},
+    host_fault::FaultyNodes,
     key_of, restart, rollout, rollout_status,
     rollout_status::{Unready, with_more},
     stopped, unpushed,
@@ -62,8 +66,11 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if change.key.is::<GitSource>() && change.new.is_none() {
         return keys_of(view, &change.key.name);
     }
-    let [old, new] = [&change.old, &change.new]
-        .map(|node| Vec::from_iter(node.iter().filter_map(Object::view).flat_map(casting_doubt)));
+    let [old, new] = [&change.old, &change.new].map(|node| {
+        let node = node.as_ref().and_then(Object::view);
+        let doubts = Vec::from_iter(node.into_iter().flat_map(node_fault::casting_doubt));
+        (node.and_then(node_fault::is_ready) == Some(false), doubts)
+    });
     let silent = change.key.is::<Event>()
         || change.key.is::<Lease>()
         || change.key.is::<Node>() && old == new;
@@ -135,10 +142,12 @@ fn plan_source(
         health.waiting.push(waiting);
         wake_at.push(until);
     }
+    let faulty_nodes = LazyCell::new(|| FaultyNodes::of(view));
     let unready = health.waiting.into_iter().map(|waiting| {
         let membership = (has_rollouts && waiting.reason != NODE_FAULT)
             .then(|| rollout::membership(view, source, &waiting.key));
-        Unready { membership: membership.flatten(), by_restart: None, waiting }
+        let waits_for_node = faulty_nodes.block(view, &waiting.key, inputs.now);
+        Unready { membership: membership.flatten(), waits_for_node, by_restart: None, waiting }
     });
     let mut unfinished: Vec<Unready> = unready.collect();
     unfinished.iter_mut().for_each(|one| restart::attribute(view, &judged, one, inputs));
@@ -147,6 +156,7 @@ fn plan_source(
         let stopped = stopped::all(view, source).into_iter().filter(|key| is_current(view, key));
         unfinished.extend(stopped.map(|key| Unready {
             membership: rollout::membership(view, source, &key),
+            waits_for_node: false,
             by_restart: None,
             waiting: stopped::waiting(view, key),
         }));

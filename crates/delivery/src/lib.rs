@@ -30,6 +30,7 @@ mod health;
 pub mod health_rules;
 pub mod hook;
 mod hook_selection;
+mod host_fault;
 mod ingress_class;
 mod network_plugin;
 pub mod new_commits;

@@ -145,7 +145,9 @@ pub(crate) fn attribute(
     unready: &mut Unready,
     inputs: &Inputs<'_>,
 ) {
-    let Unready { waiting, membership, by_restart } = unready;
+    let Unready { waiting, membership, by_restart, waits_for_node: false } = unready else {
+        return;
+    };
     let (key, path) = (&waiting.key, waiting.key.to_path());
     let Some(workload) = view.object(key).filter(|_| canary::of_deployment(view, key).is_none())
     else {
@@ -233,7 +235,7 @@ pub(crate) fn update(
             view.object(&waiting.key).and_then(|workload| failing_since(view, workload, status));
         let deadline =
             since.map(|since| inputs.after_leader(since, deadline_seconds(status, inputs)));
-        match rollout_status::early_failure(view, waiting, member, inputs) {
+        match rollout_status::early_failure(view, waiting, member, None, inputs) {
             Ok(workload) => failed.push(workload),
             Err(_) if deadline.is_some_and(|at| at <= inputs.now) => {
                 failed.push(FailedWorkload::new(waiting, member, "DeadlineExceeded"))

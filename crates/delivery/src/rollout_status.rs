@@ -1,5 +1,7 @@
 //! Evaluates the rollout of a commit from its workloads and hooks.
 
+use std::collections::BTreeSet;
+
 use controller_core::{Inputs, condition::WAITING};
 use kinds::{
     CommitPurpose, CommitRollout, CommitState, CommitStatus, HookPhase, OnFailure, RolloutState,
@@ -13,6 +15,7 @@ use crate::{
     failure,
     failure::FailedWorkload,
     health::{Waiting, has_pods, version},
+    host_fault,
     rollout::Membership,
 };
 
@@ -20,11 +23,14 @@ use crate::{
 pub(crate) struct Unready {
     pub(crate) waiting: Waiting,
     pub(crate) membership: Option<Membership>,
+    /// Whether a fault of a host explains why it is not ready.
+    pub(crate) waits_for_node: bool,
     /// The completed rollout with whose configuration it has been restarted.
     pub(crate) by_restart: Option<Membership>,
 }
 
-/// The deadline for a commit to become healthy. It starts again at the end of a release.
+/// The deadline for a commit to become healthy. It starts again at the end of a release, and of a
+/// wait for a node.
 pub(crate) fn deadline(
     view: &View,
     source: &str,
@@ -33,7 +39,9 @@ pub(crate) fn deadline(
     inputs: &Inputs<'_>,
 ) -> Timestamp {
     let seconds = status.deadline_seconds.unwrap_or(inputs.timing.commit_deadline_seconds);
-    let own = inputs.after_leader(status.timings.admitted_at.map_or(since, Timestamp), seconds);
+    let resumed_at = status.rollout.as_ref().and_then(|rollout| rollout.resumed_at);
+    let start = resumed_at.or(status.timings.admitted_at).map_or(since, Timestamp);
+    let own = inputs.after_leader(start, seconds);
     let ended_at = (own <= inputs.now).then(|| canaries::ended_at(view, source)).flatten();
     ended_at.map_or(own, |at| own.max(inputs.after_leader(Timestamp(at), seconds)))
 }
@@ -46,6 +54,10 @@ pub(crate) fn update(
     unready: &[Unready],
     inputs: &Inputs<'_>,
 ) -> Option<Timestamp> {
+    let is_own = |one: &&Unready| one.membership.as_ref().is_some_and(|of| of.owner == name.id);
+    let blocked = unready.iter().filter(is_own).filter(|one| one.waits_for_node);
+    let blocked = BTreeSet::from_iter(blocked.map(|one| &one.waiting.key));
+    host_fault::record(status.rollout.as_mut()?, !blocked.is_empty(), inputs.now);
     let deadline = deadline(view, &name.source, status, inputs.now, inputs);
     let rollout = status.rollout.as_mut()?;
     let mut members = Vec::new();
@@ -71,9 +83,11 @@ pub(crate) fn update(
         return None;
     };
     let (mut failed, mut wake_at) = (Vec::new(), Some(deadline).filter(|at| *at > inputs.now));
+    let may_fail = || members.iter().filter(|(waiting, _)| !blocked.contains(&waiting.key));
+    let resumed_at = rollout.resumed_at.map(Timestamp);
     // A workload may have failed before its configuration was changed, perhaps to repair it.
-    for (waiting, membership) in members.iter().filter(|(_, member)| !member.is_by_configuration) {
-        match early_failure(view, waiting, membership, inputs) {
+    for (waiting, membership) in may_fail().filter(|(_, member)| !member.is_by_configuration) {
+        match early_failure(view, waiting, membership, resumed_at, inputs) {
             Ok(workload) => failed.push(workload),
             Err(at) => wake_at = at.into_iter().chain(wake_at).min(),
         }
@@ -84,7 +98,7 @@ pub(crate) fn update(
         let is_stuck = canaries::is_in_progress(view, &name.source)
             || unready.iter().any(|one| health::is_custom(&one.waiting.key.kind))
             || members.iter().any(|(waiting, _)| waiting.reason != WAITING);
-        let late = members.iter().filter(|(waiting, _)| {
+        let late = may_fail().filter(|(waiting, _)| {
             !is_stuck || ![WAITING, canary::IN_PROGRESS].contains(&&*waiting.reason)
         });
         failed =
@@ -106,21 +120,25 @@ pub(crate) fn with_more(message: &str, count: usize) -> String {
     }
 }
 
-/// The failure of a workload that will not become ready, or else the time of its next check.
+/// The failure of a workload that will not become ready, or else the time of its next check. What
+/// happened during a wait for a node, which ended at `resumed_at`, does not count.
 pub(crate) fn early_failure<'a>(
     view: &View,
     waiting: &'a Waiting,
     membership: &'a Membership,
+    resumed_at: Option<Timestamp>,
     inputs: &Inputs<'_>,
 ) -> Result<FailedWorkload<'a>, Option<Timestamp>> {
-    if waiting.failed {
+    if waiting.failed && resumed_at.is_none() {
         return Ok(FailedWorkload::new(waiting, membership, &waiting.reason));
     }
     // Until its controller has started the rollout, the pods are those of the version before.
     let has_started =
         |object: &&Object| waiting.reason != WAITING && has_pods(object, i64::MAX) != Some(false);
     let object = view.object(&waiting.key).filter(has_started).ok_or(None)?;
-    match early_failure::outlook(view, &version(view, object), inputs) {
+    let mut pods = version(view, object);
+    pods.retain(|pod| resumed_at.is_none_or(|at| !host_fault::may_have_affected(pod, at)));
+    match early_failure::outlook(view, &pods, inputs) {
         ReadinessForecast::Open(at) => Err(at),
         ReadinessForecast::Unrecoverable { reason, text } => {
             let mut workload = FailedWorkload::new(waiting, membership, &reason);

@@ -54,6 +54,11 @@ fn conditions(node: &Node) -> impl Iterator<Item = &NodeCondition> {
     node.status.iter().flat_map(|status| status.conditions.iter().flatten())
 }
 
+/// Whether a node is ready; `None` before its first report.
+pub fn is_ready(node: &Node) -> Option<bool> {
+    conditions(node).find(|one| one.type_ == "Ready").map(|ready| ready.status == "True")
+}
+
 /// Whether a node can receive requests for Services: it is ready, or only cannot manage its pods.
 /// If Docker stops on all nodes, the pods that keep running must keep their addresses.
 pub fn forwards_traffic(node: &Node) -> bool {
@@ -62,8 +67,7 @@ pub fn forwards_traffic(node: &Node) -> bool {
         NodeFault::DirectoryNotWritable,
         NodeFault::RulesNotProgrammed,
     ];
-    conditions(node).any(|one| one.type_ == "Ready" && one.status == "True")
-        || local.iter().any(|fault| fault.condition(node).is_some())
+    is_ready(node) == Some(true) || local.iter().any(|fault| fault.condition(node).is_some())
 }
 
 /// The conditions of a node because of which ready pods are not known to serve: its own, or for

@@ -76,7 +76,7 @@ fn node_without_power_and_one_that_boots_without_docker_are_named() {
 #[test]
 fn host_firewall_is_named_with_rules_that_repair_it() {
     under_traffic(|site| {
-        let own = "ct state established,related accept; iif lo accept; tcp dport 22 accept; udp dport 9347-9348 accept";
+        let own = "ct state established,related accept; iif lo accept; udp dport 9347-9348 accept";
         for hook in ["forward", "input"] {
             let chain =
                 format!("chain {hook} {{ type filter hook {hook} priority 0; {own}; reject; }}");
@@ -203,8 +203,8 @@ fn cluster_works_again_after_its_clocks_were_wrong() {
         |w| own_clocks(w, &[1, 2]),
         |site| {
             let set = |seconds| [1, 2].map(|node| set_clock(&site.w, node, seconds));
-            // Late enough for a renewal of all certificates.
-            set(300 * DAY);
+            // The certificates of nodes are due for renewal then, and still valid.
+            set(70 * DAY);
             for file in ["a1/agent.log", "a2/agent.log"] {
                 log_has(site, file, "certificate renewed");
             }

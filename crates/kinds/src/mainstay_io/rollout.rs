@@ -55,6 +55,13 @@ pub struct CommitRollout {
     /// The digest of the commit's objects, if an earlier rollout of the same objects failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub retried_content: String,
+    /// Whether a workload waits for a node with a fault, and so cannot fail the rollout.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_node: bool,
+    /// When that wait last ended, in milliseconds since the Unix epoch. The deadline starts again
+    /// then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resumed_at: Option<i64>,
 }
 
 /// A rollback that is not safe to make automatically, so that a person has to decide.

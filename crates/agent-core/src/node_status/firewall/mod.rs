@@ -39,7 +39,9 @@ fn text<'a>(item: &'a Value, field: &str) -> &'a str {
 fn foreign_chains(listing: &Value) -> impl Iterator<Item = &Value> {
     items(listing, "chain").filter(|chain| {
         let (family, table) = (text(chain, "family"), text(chain, "table"));
-        let is_iptables = family == "ip" && matches!(text(chain, "name"), "INPUT" | "FORWARD");
+        let is_iptables = family == "ip"
+            && matches!(table, "filter" | "mangle" | "nat" | "security")
+            && matches!(text(chain, "name"), "INPUT" | "FORWARD");
         matches!(text(chain, "hook"), "input" | "forward")
             && matches!(family, "ip" | "inet")
             && !is_iptables
