@@ -6,12 +6,12 @@ use std::{io::ErrorKind, net::IpAddr, path::Path, time::Duration};
 use agent_core::{
     node_manager::Event,
     node_status::{
-        faults::{CHECK_EVERY, NodeFault, RUNTIME_READY},
+        faults::{CHECK_EVERY, NodeFault},
         firewall::{self, PodBridge},
     },
 };
-use model::{Cidr, Timestamp};
-use serde_json::{Value, json};
+use model::Cidr;
+use serde_json::Value;
 use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
@@ -19,7 +19,6 @@ use crate::{
     network,
     options::Options,
     runtime::{docker::DockerRuntime, engine::ContainerService},
-    session::servers::Servers,
 };
 
 /// The time within which Docker or a tool must answer.
@@ -147,24 +146,7 @@ async fn nft_list(netns: &Netns, what: &[&str]) -> Option<Value> {
     serde_json::from_str(&text.ok()?).ok()
 }
 
-/// Tells the servers why an agent has no session: it waits for the container runtime.
-pub(crate) async fn report_waiting_for_runtime(
-    servers: &Servers,
-    options: &Options,
-    since: Timestamp,
-) {
-    let condition = json!({
-        "type": RUNTIME_READY, "status": "False", "reason": "WaitingForRuntime",
-        "message": runtime_problem(options), "lastTransitionTime": since.to_time(),
-    });
-    let path = format!("/api/v1/nodes/{}/status", options.node);
-    if let Err(error) =
-        servers.patch(&path, &json!({ "status": { "conditions": [condition] } })).await
-    {
-        tracing::debug!(event = "missing runtime not reported", %error);
-    }
-}
-
-fn runtime_problem(options: &Options) -> String {
+/// The message for a container runtime that does not answer.
+pub(crate) fn runtime_problem(options: &Options) -> String {
     format!("Docker does not answer at {}: see `systemctl status docker`", options.docker.display())
 }

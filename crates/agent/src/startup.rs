@@ -1,6 +1,6 @@
 //! Starts the parts of an agent, and controls the running agent.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use agent_core::{
     DesiredState,
@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::Pod;
 use pki::{ALPN_AGENT, ALPN_HTTP, KeyFiles};
 use tokio::{
     net::TcpListener,
-    sync::{mpsc, watch},
+    sync::{Notify, mpsc, watch},
     time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
@@ -38,7 +38,7 @@ use crate::{
     replicas::{Replicas, routes},
     runtime::{PodRuntime, docker::DockerRuntime, engine::ContainerService},
     serve::{self, authorization::Readers},
-    session::{cache::Cache, saver::Saver, servers::Servers},
+    session::{cache::Cache, obstacles, saver::Saver, servers::Servers},
     static_pods::StaticPodFiles,
     stats::{self, usage::Vitals},
     storage::{self, inventory::Inventory},
@@ -142,7 +142,7 @@ impl Agent {
         let api_servers = Servers::new(api_tls.clone(), known_servers.clone());
         let docker = tokio::select! {
             docker = wait_for_docker(&options, &stop) => docker?,
-            never = report_missing_docker(&api_servers, &options) => match never {},
+            never = obstacles::report_missing_runtime(&api_servers, &options) => match never {},
         };
         let readers = Readers::new(api_servers.clone(), options.node.clone());
         let (reports, outbox) = mpsc::channel(REPORTS_MAX);
@@ -151,7 +151,7 @@ impl Agent {
             .map_err(|cause| StartError::Directory { path, cause })?;
         let replication = replicas.manager.clone();
         let machine = PodRuntime::new(docker.clone(), options.disk())
-            .with_servers(api_servers)
+            .with_servers(api_servers.clone())
             .with_replication(replication.clone());
         let (calls, probes) = (docker.calls(), machine.probes());
         let engine = docker.version().await.unwrap_or_default();
@@ -194,6 +194,14 @@ impl Agent {
         let (desired_tx, desired) = watch::channel(DesiredState::default());
         let polls = fencing.clone().poll_witnesses(desired, api_tls);
         let until_stop = stop.clone().run_until_cancelled_owned(polls);
+        tasks.spawn(async move { until_stop.await.unwrap_or_default() });
+        let session_failed = Arc::new(Notify::new());
+        let reports_clock = obstacles::report_wrong_clock(
+            api_servers,
+            options.node.clone(),
+            session_failed.clone(),
+        );
+        let until_stop = stop.clone().run_until_cancelled_owned(reports_clock);
         tasks.spawn(async move { until_stop.await.unwrap_or_default() });
         let router = serve::router(
             pods.clone(),
@@ -243,6 +251,7 @@ impl Agent {
             shutting_down: is_shutting_down,
             volumes_changed,
             health: health_tx,
+            session_failed,
         };
         let stopped = stop.clone();
         tasks.spawn(async move {
@@ -365,16 +374,6 @@ impl Tls {
             api: pki::client(&ca, &issued, ALPN_HTTP[1])?,
             serve: pki::server(&ca, &issued, &[ALPN_HTTP[1]])?,
         })
-    }
-}
-
-/// The report is repeated, because the servers reset the conditions of a node without a session.
-async fn report_missing_docker(servers: &Servers, options: &Options) -> Infallible {
-    const EVERY: Duration = Duration::from_secs(5);
-    let since = clock::now();
-    loop {
-        tokio::time::sleep(EVERY).await;
-        crate::host_checks::report_waiting_for_runtime(servers, options, since).await;
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
-use kinds::node_fault::{self, NodeFault, RUNTIME_READY};
+use kinds::node_fault::{self, CLOCK_VALID, NodeFault, RUNTIME_READY};
 use model::{NodeName, Timestamp};
 use state::View;
 
@@ -27,16 +27,26 @@ pub fn pressure(node: &Node) -> Vec<String> {
     pressures(node).map(|(kind, _)| kind.to_owned()).collect()
 }
 
+/// What an agent has reported in place of a session, or else what may keep it from having one.
+fn why_not_ready<'a>(node: &'a Node, ready: &'a NodeCondition) -> &'a str {
+    let reported =
+        [RUNTIME_READY, CLOCK_VALID].into_iter().filter_map(|kind| condition(node, kind));
+    let mut obstacles = reported.filter(|one| one.status == "False");
+    match obstacles.next() {
+        None if ready.status == "Unknown" => {
+            "its agent has stopped reporting: check that the machine and `mainstay agent` run, and that \
+             `servers` in agent.yaml has an address at which a server answers"
+        }
+        obstacle => obstacle.unwrap_or(ready).message.as_deref().unwrap_or_default(),
+    }
+}
+
 pub(crate) fn of_status(node: &Node) -> Health {
     let Some(ready) = condition(node, "Ready") else {
         return Health::new(0, 1, "Unknown", "the node has not reported yet");
     };
     if ready.status != "True" {
-        let waiting = condition(node, RUNTIME_READY).filter(|one| one.status == "False");
-        return Health::fault(
-            "NotReady",
-            waiting.unwrap_or(ready).message.as_deref().unwrap_or_default(),
-        );
+        return Health::fault("NotReady", why_not_ready(node, ready));
     }
     if let Some(blocked) = NodeFault::HostFirewall.condition(node) {
         return Health {

@@ -14,6 +14,10 @@ pub const TRAFFIC_BLOCKED: &str = "PodTrafficBlocked";
 /// no session then, so the other conditions become unknown.
 pub const RUNTIME_READY: &str = "RuntimeReady";
 
+/// The condition that is false while the clock of an agent rejects the servers' certificates. It
+/// has no session then either.
+pub const CLOCK_VALID: &str = "ClockValid";
+
 /// The reason of [`REACH_CONDITION`] while ready nodes do not answer this node's probes.
 pub const NODES_SILENT: &str = "NodesSilent";
 

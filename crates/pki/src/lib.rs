@@ -28,6 +28,7 @@ mod sealing;
 mod signed_token;
 mod tls;
 mod unverified;
+mod wrong_clock;
 
 pub use anchors::{AnchorError, TrustAnchors};
 pub use ca::{Ca, CertifiedKey, Error, Leaf, Request, Terms, Usage, ca_hash, hex};
@@ -50,6 +51,7 @@ pub use tls::{
     ALPN_AGENT, ALPN_HTTP, ALPN_RAFT, Identity, client, client_of, client_pinned, identity, server,
 };
 pub use unverified::{AnyCertificate, client_unverified};
+pub use wrong_clock::{client_at, valid_time};
 
 #[cfg(test)]
 mod tests;

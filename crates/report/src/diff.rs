@@ -261,6 +261,8 @@ fn spoken(object: &Object) -> Value {
                 !matches!(name.as_str(), "mainstay.io/commit" | "mainstay.io/source" | Seal::NAME)
                     && name != "deployment.kubernetes.io/revision"
                     && name != "deprecated.daemonset.template.generation"
+                    && name != kinds::ownership::RUNTIME_FIELDS
+                    && name != kinds::ownership::CREATED_BY
                     && !BINDING.contains(&name.as_str())
             });
             if annotations.is_empty() {

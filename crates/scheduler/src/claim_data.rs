@@ -195,6 +195,7 @@ pub fn undecided(view: &View, claim: &Key) -> Option<String> {
     let (namespace, name) = (&claim.namespace, &claim.name);
     Some(format!(
         "volume {volume} has the data of an earlier PVC {name}, which the operator may overwrite; run `kubectl \
-         annotate pvc {name} -n {namespace} {EXISTING_DATA}=use`, or `=ignore` for an empty volume"
+         annotate pvc {name} -n {namespace} {EXISTING_DATA}=use`, or `=ignore` for an empty volume. To keep \
+         a database, see \"Recover without a record\" in the guide to operators"
     ))
 }

@@ -91,8 +91,9 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
         text += &format!("frozen until {}{only}: {}\n", freeze.until, freeze.reason);
     }
     for source in &status.sources {
-        let bad = source.conditions.iter().find(|c| c.status != "True");
-        let state = bad.map_or(String::new(), |c| format!(": {} {}", c.reason, c.message));
+        let bad = source.conditions.iter().filter(|c| c.status != "True");
+        let bad = Vec::from_iter(bad.map(|c| format!("{} {}", c.reason, c.message)));
+        let state = if bad.is_empty() { String::new() } else { format!(": {}", bad.join("\n  ")) };
         let name = match source.name.as_str() {
             MAIN_SOURCE => String::new(),
             other => format!("{other} "),

@@ -4,13 +4,18 @@
 
 mod site;
 
-use std::{fs, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, iter, thread,
+    time::Duration,
+};
 
 use serde_json::json;
 
 use self::site::Site;
 use super::{
     clocks::{own_clocks, set_clock},
+    ingress::statuses,
     look::{is_ready, why},
     world::{World, run, throughout, until, within},
 };
@@ -173,6 +178,30 @@ fn node_that_boots_without_a_server_serves_and_repairs_a_flushed_firewall() {
 }
 
 #[test]
+fn ingress_of_a_restarting_agent_never_answers_404() {
+    under_traffic(|site| {
+        until("the Ingress answers", || site.get(2, 80));
+        let statuses = thread::scope(|scope| {
+            let restarts = scope.spawn(|| {
+                for _ in 0..3 {
+                    site.w.stop_agent(2);
+                    site.w.start_agent(2);
+                }
+            });
+            let rounds =
+                iter::from_fn(|| (!restarts.is_finished()).then(|| statuses(&site.w, 2, 200)));
+            BTreeSet::from_iter(rounds.flat_map(BTreeMap::into_keys))
+        });
+        // 000 is a connection that was refused while no agent ran.
+        assert!(
+            statuses.iter().all(|code| ["000", "200"].contains(&code.as_str())),
+            "{statuses:?}"
+        );
+        site.recovers();
+    });
+}
+
+#[test]
 fn agent_and_server_follow_a_new_address() {
     under_traffic(|site| {
         let containers = site.w.containers(2);
@@ -221,6 +250,9 @@ fn cluster_works_again_after_its_clocks_were_wrong() {
             harness(site, &["boot", "2"]);
             site.w.start_agent(2);
             until("requests succeed", || site.serves_at(2).then_some(()));
+            until("the cause is named", || {
+                site.status().contains("the clock of this host is behind").then_some(())
+            });
             set_clock(&site.w, 2, 0);
             site.deploys("3");
         },

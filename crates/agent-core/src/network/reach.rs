@@ -61,7 +61,7 @@ impl Reach {
                 _ => format!("UDP ports {TUNNEL_PORT}, {first} and {second}"),
             };
             let text = format!(
-                "pods cannot reach the nodes at {}; open {ports} between the nodes",
+                "pods cannot reach the nodes at {}; if their agents run, open {ports} between the nodes",
                 list(&self.silent)
             );
             return (false, kinds::node_fault::NODES_SILENT, text);
@@ -118,8 +118,8 @@ mod tests {
             true Tunnel: pods reach 1 node through the tunnel, 2 directly
             true Encrypted: pods reach all other nodes encrypted
             true Encrypted: pods reach 1 node encrypted, 2 directly
-            false NodesSilent: pods cannot reach the nodes at 10.0.0.2; open UDP port 9347 between the nodes
-            false NodesSilent: pods cannot reach the nodes at 10.0.0.2; open UDP ports 9347, 9349 and 9350 between the nodes
+            false NodesSilent: pods cannot reach the nodes at 10.0.0.2; if their agents run, open UDP port 9347 between the nodes
+            false NodesSilent: pods cannot reach the nodes at 10.0.0.2; if their agents run, open UDP ports 9347, 9349 and 9350 between the nodes
             false NodesWithoutKey: pods cannot reach the nodes at 10.0.0.2: this node requires encryption, but they have no key; upgrade mainstay on those nodes
             false EncryptionFailed: pods cannot reach nodes that require encryption: no WireGuard"#]].assert_eq(&lines.join("\n"));
     }

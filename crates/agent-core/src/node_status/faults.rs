@@ -7,7 +7,7 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::PodStatus;
-pub use kinds::node_fault::{NodeFault, RUNTIME_READY};
+pub use kinds::node_fault::{CLOCK_VALID, NodeFault, RUNTIME_READY};
 use model::Timestamp;
 
 /// The time between two checks of one kind.

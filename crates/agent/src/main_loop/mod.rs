@@ -49,6 +49,8 @@ pub(crate) struct MainLoop {
     /// `None` on a node without static pods.
     pub(crate) static_pods: Option<StaticPodFiles>,
     pub(crate) observations: mpsc::Receiver<Observation>,
+    /// Notified when a session ends, or cannot be opened.
+    pub(crate) session_failed: Arc<Notify>,
     /// The results of the checks of the host.
     pub(crate) host_checks: mpsc::Receiver<Event>,
     /// The pressure conditions that are true.
@@ -88,7 +90,10 @@ impl MainLoop {
                     Some(SessionEvent::Message(message)) => {
                         self.dispatch(Event::Message(message)).await;
                     }
-                    Some(SessionEvent::Closed) => self.dispatch(Event::SessionClosed).await,
+                    Some(SessionEvent::Closed) => {
+                        self.session_failed.notify_one();
+                        self.dispatch(Event::SessionClosed).await;
+                    }
                     None => break,
                 },
                 observation = self.observations.recv() => match observation {

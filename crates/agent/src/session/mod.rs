@@ -2,6 +2,7 @@
 //! keeps the session open.
 
 pub mod cache;
+pub(crate) mod obstacles;
 pub(crate) mod saver;
 pub mod servers;
 
@@ -92,7 +93,7 @@ pub async fn run(
                     tracing::warn!(
                         event = "no server answers", servers = servers.borrow().join(" "), %error,
                         "pods keep running; if the servers have moved, correct `servers` in agent.yaml and \
-                         restart the agent; if a certificate is expired or not valid yet, compare the clocks"
+                         restart the agent"
                     );
                 }
             }

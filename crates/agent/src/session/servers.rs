@@ -118,6 +118,22 @@ impl Servers {
         self.request(Method::POST, path, body.to_string().into()).await
     }
 
+    /// If this host's clock rejects the certificate of a server: a time at which it is valid, and
+    /// the servers as at that time (see [`pki::client_at`]).
+    pub(crate) async fn despite_the_clock(&self) -> Option<(Timestamp, Self)> {
+        let (tls, addresses) = (self.tls.borrow().clone(), self.addresses.borrow().clone());
+        for address in addresses {
+            let found =
+                tokio::time::timeout(LIMITS.connect, pki::valid_time(tls.clone(), &address));
+            if let Ok(Some(time)) = found.await {
+                let (tls, only) =
+                    (watch::channel(pki::client_at(&tls, time)).1, watch::channel(vec![address]).1);
+                return Some((time, Self::new(tls, only)));
+            }
+        }
+        None
+    }
+
     /// Sends a strategic merge patch.
     pub(crate) async fn patch(&self, path: &str, patch: &Value) -> Result<Value, Error> {
         self.request(Method::PATCH, path, patch.to_string().into()).await
