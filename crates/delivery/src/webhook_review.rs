@@ -12,7 +12,7 @@ use state::{DesiredObject, View};
 
 use crate::{
     candidate::{Candidate, differs, hook},
-    template,
+    recovery, template,
 };
 
 /// The live object, if a commit leaves its content as it is. It may have moved in the repository,
@@ -32,11 +32,7 @@ pub fn relaxed_for_repair(view: &View, candidate: &Candidate) -> Result<Vec<Obje
         candidate.wanted.iter().filter(|one| differs(view, one) && unchanged(view, one).is_none());
     let changed = Vec::from_iter(changed.map(|desired| &desired.object));
     let source = candidate.name().source;
-    let kinds = [
-        GroupKind::of::<MutatingWebhookConfiguration>(),
-        GroupKind::of::<ValidatingWebhookConfiguration>(),
-    ];
-    let configurations = kinds.iter().flat_map(|kind| view.of_kind(kind, None)).filter(|live| {
+    let configurations = configurations(view).filter(|live| {
         !candidate.deletes.contains(live.key())
             && view.origin(live.key()).is_none_or(|origin| origin.source == source)
     });
@@ -47,6 +43,21 @@ pub fn relaxed_for_repair(view: &View, candidate: &Candidate) -> Result<Vec<Obje
         })
     });
     repaired.map(ignoring_failures).collect()
+}
+
+/// All webhook configurations with `failurePolicy: Ignore`, if the previous cluster has reviewed
+/// and applied the commit.
+pub fn relaxed_for_rebuild(view: &View, candidate: &Candidate) -> Result<Vec<Object>, ObjectError> {
+    let was_applied = recovery::was_applied_before_the_rebuild(view, &candidate.name());
+    configurations(view).filter(|_| was_applied).map(ignoring_failures).collect()
+}
+
+fn configurations(view: &View) -> impl Iterator<Item = &Object> {
+    let kinds = [
+        GroupKind::of::<MutatingWebhookConfiguration>(),
+        GroupKind::of::<ValidatingWebhookConfiguration>(),
+    ];
+    kinds.into_iter().flat_map(|kind| view.of_kind(&kind, None))
 }
 
 /// The Services that the webhooks of a configuration call.

@@ -1,7 +1,7 @@
 //! The loops of one source, which do the work that [`SourcePoller`], [`Repairer`] and [`Pusher`]
 //! find due.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use delivery::{unpushed, unpushed::PendingPush};
 use kinds::GitSource;
@@ -13,6 +13,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{error::Error, source::SourceSync, units::UnitSync};
 use crate::{clock, fetch::moved, write_back::unpushed::AfterPush};
+
+/// Maximum time until a commit that waits for a webhook is tried again. The back-off protects a Git
+/// host, and would keep the commit waiting for minutes after the webhook's pod has started.
+const WEBHOOK_RETRY_MAX: Duration = Duration::from_secs(10);
 
 /// Runs the loops of a source, which is synced as a whole or by unit.
 #[derive(Clone)]
@@ -174,8 +178,12 @@ impl SourceRunner {
             (Self::Units(units), PollWork::Fetch) => units.sync().await,
             (Self::Whole(importer), _) => importer.sync().await,
         };
+        let awaits_webhook = matches!(result, Err(Error::Webhook(_)));
+        let longest = if awaits_webhook { WEBHOOK_RETRY_MAX } else { Duration::MAX };
         let is_done = self.top().report_status(result).await;
-        poller.fetched(is_done, clock::now(), |failures| self.top().poll_delay(failures));
+        poller.fetched(is_done, clock::now(), |failures| {
+            self.top().poll_delay(failures).min(longest)
+        });
     }
 
     /// Keeps the source at its applied commit, even while a fetch waits for the remote.

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use super::{Cluster, STORE, WEBHOOK, assert_has};
+use super::{Cluster, STORE, WEBHOOK, assert_has, git};
 
 const VOLUME: &str = "\
 apiVersion: v1
@@ -118,4 +118,42 @@ fn rebuild_restores_the_ca_bundle_of_a_webhook() {
     let rebuilt = cluster.rebuild(&cluster.key());
     rebuilt.synced();
     assert_eq!(rebuilt.get(OBJECT, ".webhooks[0].clientConfig.caBundle"), "Q0E=");
+}
+
+/// The webhook never answers: it has no Service.
+#[test]
+fn rebuild_skips_a_dead_webhook_only_for_the_commit_that_a_source_had_applied() {
+    let Some(cluster) = Cluster::up() else { return };
+    let team = cluster.dir().join("team");
+    let commit = |name: &str| {
+        let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name, "namespace": "team", "labels": { "guarded": "true" } } });
+        std::fs::write(team.join(format!("{name}.json")), secret.to_string()).unwrap();
+        git(&team, &["add", "."]);
+        git(&team, &["commit", "--quiet", "--message", name]);
+    };
+    git(&cluster.dir(), &["init", "--quiet", "--initial-branch=main", "team"]);
+    commit("reviewed");
+    let spec = json!({ "url": format!("file://{}", team.display()), "namespaces": ["team"], "intervalSeconds": 1 });
+    let source = json!({ "apiVersion": "mainstay.io/v1", "kind": "GitSource", "metadata": { "name": "team" }, "spec": spec });
+    cluster.push(
+        "team.yaml",
+        &format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: team}}}}\n---\n{source}"),
+    );
+    let has = |cluster: &Cluster| cluster.kubectl("get secret reviewed -n team").is_ok();
+    cluster.world.until("the team's commit is applied", || has(&cluster));
+    cluster.push("webhook.yaml", WEBHOOK);
+    cluster
+        .world
+        .until("the record is pushed", || cluster.pushed_record().contains("applied-commits"));
+
+    let rebuilt = cluster.rebuild(&cluster.key());
+    rebuilt.world.until("the team's commit is applied again", || has(&rebuilt));
+    drop(rebuilt);
+
+    commit("unreviewed");
+    let rebuilt = cluster.rebuild(&cluster.key());
+    rebuilt.world.until("the new commit waits", || {
+        rebuilt.get("gitsource team", ".status.conditions").contains("WebhookFailed")
+    });
+    assert!(!has(&rebuilt));
 }

@@ -6,6 +6,7 @@
 //! [`export`] lists those of the whole cluster for its successor. They are restored before the
 //! commit that creates their custom resource.
 
+mod applied_commits;
 mod controller;
 mod record;
 mod restore;
@@ -25,6 +26,7 @@ use model::{CommitId, GroupKind, Key, Object};
 use serde_json::json;
 use state::{Command, Expect, Op, Part, View};
 
+pub(crate) use applied_commits::was_applied_before_the_rebuild;
 pub use controller::CONTROLLER;
 pub use record::Record;
 pub(crate) use record::{Stage, stored};
@@ -75,8 +77,11 @@ fn recorded_kinds(view: &View) -> impl Iterator<Item = &Object> {
 pub fn export(view: &View) -> Vec<Record> {
     let kept =
         stored(view).map(|(_, record)| record.clone()).filter(|one| one.stage != Stage::Restored);
-    let live = recorded_kinds(view).filter(|one| !one.is_terminating());
-    let all = kept.chain(live.filter_map(|object| Record::of(view, object, Stage::Due)));
+    let live = recorded_kinds(view)
+        .filter(|one| !one.is_terminating() && *one.key() != applied_commits::key());
+    let all = kept
+        .chain(live.filter_map(|object| Record::of(view, object, Stage::Due)))
+        .chain(applied_commits::record(view));
     let by_key = BTreeMap::from_iter(all.filter(|one| !one.is_local).map(|one| (one.key(), one)));
     by_key.into_values().collect()
 }

@@ -10,7 +10,7 @@ use admission::{
 use apiserver::webhooks::{Review, WebhookCaller, mutate, validate};
 use delivery::{
     admit::{Candidate, GIT_WRITER, differs},
-    webhook_review::{relaxed_for_repair, unchanged},
+    webhook_review::{relaxed_for_rebuild, relaxed_for_repair, unchanged},
 };
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use k8s_openapi::api::admissionregistration::v1::{
@@ -32,7 +32,8 @@ type PendingReview<'a> = BoxFuture<'a, (Option<usize>, &'a Origin, Result<Review
 
 /// Lets webhooks mutate the objects that a commit adds or changes, and returns their denials of
 /// these objects and of deletions. A required webhook that does not respond is an error, and the
-/// commit is retried later, unless the commit may be what repairs the webhook.
+/// commit is retried later, unless the commit may be what repairs the webhook, or was applied
+/// before a rebuild.
 pub(crate) async fn review(
     caller: &dyn WebhookCaller,
     view: &View,
@@ -44,16 +45,21 @@ pub(crate) async fn review(
         Err(Error::Webhook(problem)) => problem,
         result => return result,
     };
-    let relaxed = relaxed_for_repair(view, candidate)?;
+    let (relaxed, why) = match relaxed_for_rebuild(view, candidate)? {
+        all if !all.is_empty() => {
+            (all, "the previous cluster had applied the commit, so it did not wait for a webhook")
+        }
+        _ => (
+            relaxed_for_repair(view, candidate)?,
+            "the commit changes a webhook that is down, so it did not wait for it",
+        ),
+    };
     if relaxed.is_empty() {
         return Err(Error::Webhook(unanswered));
     }
     let rules = with_rules_of(view, candidate, relaxed);
     let problems = review_changes(caller, &rules, candidate).await?;
-    let message = format!(
-        "the commit changes a webhook that is down, so it did not wait for it: {}",
-        unanswered.message
-    );
+    let message = format!("{why}: {}", unanswered.message);
     candidate.warnings.push(Problem { message, ..unanswered });
     Ok(problems)
 }
