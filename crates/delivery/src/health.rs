@@ -9,10 +9,10 @@ use health::Shortfall;
 pub(crate) use health::{has_pods, newest_pods};
 use k8s_openapi::api::{
     apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
-    core::v1::Pod,
+    core::v1::{Pod, Service},
 };
 use kinds::{HookPhase, order};
-use model::{Key, Object, Problem, Timestamp};
+use model::{GroupKind, Key, Object, Problem, Timestamp};
 use state::{Ending, Origin, View};
 
 /// The pods of a workload's newest version.
@@ -127,13 +127,29 @@ fn owner_in<'a>(view: &'a View, source: &str, pod: &'a Object) -> Option<(&'a Ke
     owners.find_map(|one| Some((one.key(), view.origin_in(source, one.key())?)))
 }
 
-/// Adds the workloads that have a ready pod on a node with a fault.
+/// A Service of a source that clients reach at the ports of every node.
+fn exposed_service<'a>(view: &'a View, source: &str) -> Option<(&'a Key, &'a Origin)> {
+    let has_node_ports = |key: &Key| {
+        let spec = view.object(key).and_then(|one| one.view::<Service>()?.spec.as_ref());
+        spec.iter()
+            .flat_map(|spec| spec.ports.iter().flatten())
+            .any(|port| port.node_port.is_some())
+    };
+    view.origins_of(&GroupKind::of::<Service>())
+        .find(|(key, origin)| origin.source == source && has_node_ports(key))
+}
+
+/// Adds the workloads that have a ready pod on a node with a fault, or else a Service whose
+/// requests that node drops.
 fn add_doubted(view: &View, source: &str, waiting: &mut Vec<Waiting>) {
     let mut known = BTreeSet::from_iter(waiting.iter().map(|one| one.key.clone()));
     for (node, doubt) in health::doubted_nodes(view) {
         let ready = view.pods_on(&node).filter(|pod| pod.view().is_some_and(pods::is_ready));
-        let owners = ready.filter_map(|pod| owner_in(view, source, pod));
-        for (key, origin) in owners.filter(|(key, _)| known.insert((*key).clone())) {
+        let mut owners = Vec::from_iter(ready.filter_map(|pod| owner_in(view, source, pod)));
+        if owners.is_empty() && doubt.blocks_services {
+            owners.extend(exposed_service(view, source));
+        }
+        for (key, origin) in owners.into_iter().filter(|(key, _)| known.insert((*key).clone())) {
             let (file, line) = (origin.file.clone(), origin.line);
             let message = format!("{key}: {}", doubt.message);
             waiting.push(Waiting {

@@ -181,7 +181,16 @@ impl Worktree {
 
     /// Packs all objects reachable from `new` but not from `old`.
     pub fn pack(&self, old: Option<&CommitId>, new: &CommitId) -> Result<Vec<u8>> {
-        pack(&self.repo, old, new)
+        pack(&self.repo, old, new).map_err(|error| match error {
+            Error::Oversized { bytes_max, .. } => Error::Argument {
+                what: "changes".to_owned(),
+                reason: format!(
+                    "they exceed {bytes_max} compressed bytes; push the commits first, or list the large files \
+                     that `git status` shows in .gitignore"
+                ),
+            },
+            other => other,
+        })
     }
 }
 

@@ -70,6 +70,8 @@ pub struct Doubt {
     pub message: String,
     /// Since when it is reported.
     pub since: Option<Timestamp>,
+    /// Whether requests fail that the node only forwards, to pods on other nodes.
+    pub blocks_services: bool,
 }
 
 /// The nodes whose ready pods are not known to serve. A node's own fault explains more than its
@@ -82,6 +84,9 @@ pub fn doubted_nodes(view: &View) -> BTreeMap<NodeName, Doubt> {
             let doubt = || Doubt {
                 message: format!("on node {name}, {}", text.unwrap_or_default()),
                 since: condition.last_transition_time.as_ref().map(Timestamp::from),
+                blocks_services: [NodeFault::HostFirewall, NodeFault::RulesNotProgrammed]
+                    .iter()
+                    .any(|fault| condition.reason.as_deref() == Some(fault.reason())),
             };
             match node_fault::silent_nodes(condition) {
                 Some(all) => {

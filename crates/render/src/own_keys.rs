@@ -84,9 +84,13 @@ const SUBDOMAINS: [(&str, &[&str]); 2] =
 /// The subdomains of keys that the cluster writes.
 const CLUSTER_SUBDOMAINS: [&str; 4] = ["daemonset", "local", "node", "trash.local"];
 
-/// The metadata of an object, and that of its pods.
-const PLACES: [&str; 3] =
-    ["/metadata", "/spec/template/metadata", "/spec/jobTemplate/spec/template/metadata"];
+/// The metadata of an object, and that of the objects that it creates.
+const PLACES: [&str; 4] = [
+    "/metadata",
+    "/spec/jobTemplate/metadata",
+    "/spec/template/metadata",
+    "/spec/jobTemplate/spec/template/metadata",
+];
 
 /// The warnings about a manifest, each with its field.
 pub(crate) fn warnings(manifest: &Value) -> Vec<(String, String)> {

@@ -82,14 +82,15 @@ fn node_without_power_and_one_that_boots_without_docker_are_named() {
 fn host_firewall_is_named_with_rules_that_repair_it() {
     under_traffic(|site| {
         let own = "ct state established,related accept; iif lo accept; udp dport 9347-9348 accept";
-        for hook in ["forward", "input"] {
+        // Node 1 has no pods, and only forwards requests.
+        for (node, hook) in [(2, "forward"), (2, "input"), (1, "forward")] {
             let chain =
                 format!("chain {hook} {{ type filter hook {hook} priority 0; {own}; reject; }}");
-            site.on_node(2, &format!("nft 'table inet host {{ {chain}; }}'"));
+            site.on_node(node, &format!("nft 'table inet host {{ {chain}; }}'"));
             let status = site.names(&format!("inet host {hook}"));
-            assert!(!site.serves_at(2) || !site.resolves());
+            assert!(!site.serves_at(node) || !site.resolves());
             for rule in status.split('`').filter(|part| part.ends_with(" accept")) {
-                site.on_node(2, &format!("nft insert rule inet host {hook} {rule}"));
+                site.on_node(node, &format!("nft insert rule inet host {hook} {rule}"));
             }
             site.recovers();
             assert!(site.resolves());

@@ -3,6 +3,7 @@
 pub mod balancer;
 pub mod dns;
 pub mod encryption;
+pub(crate) mod freed_addresses;
 pub mod ipam;
 pub mod paths;
 pub mod reach;

@@ -278,6 +278,12 @@ impl Pods {
         let Some(pod) = self.pods.get_mut(uid) else { return };
         pod.gone = true;
         let status = Box::new(pod.status.clone().unwrap_or_default());
+        if let Some(address) = status.pod_ip.as_ref().and_then(|text| text.parse().ok()) {
+            self.freed.insert(
+                address,
+                status.start_time.as_ref().map_or(Timestamp(0), Timestamp::from)..now,
+            );
+        }
         let (key, uid) = (pod.key.clone(), uid.to_owned());
         if pod.object.is_none() {
             self.pods.remove(&uid);
@@ -418,7 +424,11 @@ impl Pods {
         if let Some(own) = kept.filter(|own| range.contains(*own) && !used.contains(own)) {
             return Some(own);
         }
-        self.cursor = Some(ipam::next_free(range, &used, self.cursor)?);
+        // A full range must not keep pods from starting for as long as any node is down.
+        let avoided =
+            self.freed.still_routed(self.objects.views()).chain(used.iter().copied()).collect();
+        let next = |taken| ipam::next_free(range, taken, self.cursor);
+        self.cursor = Some(next(&avoided).or_else(|| next(&used))?);
         self.cursor
     }
 

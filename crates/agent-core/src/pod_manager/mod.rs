@@ -37,6 +37,7 @@ use self::{events::is_start, record::Pod};
 use super::runtime::{Error, FoundImage, RuntimePod};
 use crate::{
     Step,
+    network::freed_addresses::FreedAddresses,
     node_status::eviction::Eviction,
     pod::{
         credentials::{Credential, CredentialNeed},
@@ -99,6 +100,7 @@ pub struct Pods {
     starts: usize,
     /// The address that was allocated last.
     cursor: Option<Ipv4Addr>,
+    freed: FreedAddresses,
     /// The sequence number of the last request to the runtime, so that an old response cannot
     /// replace a newer one.
     sequence: u64,
@@ -122,6 +124,7 @@ impl Pods {
             queue: VecDeque::new(),
             starts: 0,
             cursor: None,
+            freed: FreedAddresses::default(),
             sequence: 0,
             relist_at: None,
             disk_is_full: false,

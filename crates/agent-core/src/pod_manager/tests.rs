@@ -354,6 +354,28 @@ fn pod(name: &str, uid: &str) -> Value {
 }
 
 #[test]
+fn address_is_not_reused_while_an_unreachable_node_may_still_send_to_it() {
+    let mut node = Node::new();
+    node.apply(Event::Settings(Box::new(Settings {
+        range: PodRange::parse("10.244.1.0/29"),
+        ..settings()
+    })));
+    let first = node.desire(&[pod("first", "u")]).wait(1).pods.last_address();
+    let since = node.now.to_time();
+    let mut is_reused = |ready: &str| {
+        let conditions = json!([{ "type": "Ready", "status": ready, "lastTransitionTime": since }]);
+        let other = json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "n2" }, "status": { "conditions": conditions } });
+        (0..10).any(|number| {
+            let name = format!("{ready}{number}").to_lowercase();
+            node.desire(std::slice::from_ref(&other)).wait(60);
+            node.desire(&[other.clone(), pod(&name, &name)]).wait(1).pods.last_address() == first
+        })
+    };
+    assert!(!is_reused("Unknown"));
+    assert!(is_reused("True"));
+}
+
+#[test]
 fn agent_crash_after_any_side_effect_leaks_nothing() {
     // The number of changes without a crash.
     let whole = |objects: &[Value]| {

@@ -14,7 +14,7 @@ use scheduler::volumes::claims;
 use state::{Change, View};
 
 use super::{
-    node::{is_execute, is_unknown, node_taints},
+    node::{is_execute, is_unknown, lacks_runtime, node_taints},
     roster,
 };
 use crate::storage::volume::is_directory_volume;
@@ -68,8 +68,12 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
             }
             let Some(mut at) = fenced_from(object, node, key, inputs) else { continue };
             if at <= inputs.now {
-                at = outvoted_at(view, key, inputs).unwrap_or_else(|| {
-                    explain_wait(object, pod, key, inputs.now, &mut batch);
+                let stopped_at = match lacks_runtime(node) {
+                    true => Err(NO_RUNTIME),
+                    false => outvoted_at(view, key, inputs).ok_or(NO_MAJORITY),
+                };
+                at = stopped_at.unwrap_or_else(|why| {
+                    explain_wait(object, pod, key, why, inputs.now, &mut batch);
                     inputs.now.plus_seconds(roster::RECHECK_SECONDS)
                 });
             }
@@ -122,29 +126,53 @@ fn outvoted_at(view: &View, key: &Key, inputs: &Inputs<'_>) -> Option<Timestamp>
     Some(previous.max(roster::outvoted_at(view, node, inputs)?))
 }
 
+/// Why a node may not have stopped a pod.
+#[derive(Clone, Copy)]
+struct NotFenced {
+    reason: &'static str,
+    text: &'static str,
+}
+
+const NO_MAJORITY: NotFenced = NotFenced {
+    reason: "NoMajority",
+    text: "too few other nodes are connected to the servers to rule that out",
+};
+
+const NO_RUNTIME: NotFenced = NotFenced {
+    reason: "RuntimeUnavailable",
+    text: "its agent cannot stop pods while Docker does not answer",
+};
+
 /// Records once, as a condition and an event, why a pod on an unreachable node is not replaced.
-fn explain_wait(object: &Object, pod: &Pod, node: &Key, now: Timestamp, batch: &mut Batch) {
+fn explain_wait(
+    object: &Object,
+    pod: &Pod,
+    node: &Key,
+    why: NotFenced,
+    now: Timestamp,
+    batch: &mut Batch,
+) {
     const CONDITION: &str = "Fenced";
-    const REASON: &str = "NoMajority";
+    let NotFenced { reason, text } = why;
     if pods::condition(pod, CONDITION).is_some() {
         return;
     }
     let message = format!(
-        "Node {name} is unreachable and may still be running the pod: too few other nodes are connected to the \
-         servers to rule that out. If the node is powered off, run `kubectl delete node {name}`",
+        "Node {name} is unreachable and may still be running the pod: {text}. If the node is powered \
+         off, run `kubectl delete node {name}`",
         name = node.name
     );
     let mut status = pod.status.clone().unwrap_or_default();
     status.conditions.get_or_insert_default().push(PodCondition {
         type_: CONDITION.to_owned(),
         status: "False".to_owned(),
-        reason: Some(REASON.to_owned()),
+        reason: Some(reason.to_owned()),
         message: Some(message.clone()),
         last_transition_time: Some(now.to_time()),
         ..PodCondition::default()
     });
     batch.status(object, &status);
-    batch.warning(object, NAME, REASON, message);
+    batch.warning(object, NAME, reason, message);
 }
 
 /// The reason and message of a pod that is evicted because of a taint.

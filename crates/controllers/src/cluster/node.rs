@@ -11,6 +11,7 @@ use k8s_openapi::{
     api::core::v1::{Node, NodeCondition, Pod, PodCondition, PodStatus, Taint},
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Time},
 };
+use kinds::node_fault::{NodeFault, RUNTIME_READY};
 use model::{GroupKind, Key, NodeName, Object, Timestamp};
 use state::{Change, View, has_agent};
 
@@ -227,6 +228,19 @@ pub(super) fn is_unknown(node: &Node) -> bool {
     conditions
         .into_iter()
         .any(|c| c.type_ == "Ready" && c.reason.as_deref() == Some(STATUS_UNKNOWN))
+}
+
+/// Whether the last word of an unreachable node is that its container runtime does not answer. Its
+/// agent cannot stop pods then.
+pub(super) fn lacks_runtime(node: &Node) -> bool {
+    let saved = node.metadata.annotations.as_ref().and_then(|all| all.get(SAVED_CONDITIONS));
+    let saved: Vec<NodeCondition> =
+        saved.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    let current = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    current.chain(&saved).any(|one| {
+        one.type_ == RUNTIME_READY
+            || one.reason.as_deref() == Some(NodeFault::RuntimeUnavailable.reason())
+    })
 }
 
 /// Sets all conditions to Unknown and the node's pods to not ready, so that they get no requests.

@@ -251,6 +251,20 @@ fn pod_rejected_by_its_node_is_replaced_after_a_delay() {
 /// long.
 #[test]
 fn pod_on_an_unreachable_node_is_replaced_only_after_fencing() {
+    assert!(is_replaced_after_fencing(None));
+}
+
+/// The agent has lost its session while Docker hangs, or has restarted and waits for it.
+#[test]
+fn pod_is_not_replaced_while_the_agent_of_its_node_cannot_stop_it() {
+    for (kind, reason) in [("Ready", "RuntimeUnavailable"), ("RuntimeReady", "WaitingForRuntime")] {
+        let condition = json!({ "type": kind, "status": "False", "reason": reason });
+        assert!(!is_replaced_after_fencing(Some(condition)), "{reason}");
+    }
+}
+
+/// `last_report` is a condition of the pod's node before it falls silent.
+fn is_replaced_after_fencing(last_report: Option<Value>) -> bool {
     let mut world = world();
     let mut one = set(1, "db:1", json!({}));
     one["spec"]["template"]["spec"]["tolerations"] = json!([{
@@ -261,6 +275,17 @@ fn pod_on_an_unreachable_node_is_replaced_only_after_fencing() {
     roll(&mut world);
     let (old, node) = (world.bound()[0].1.clone(), world.get::<Pod>("db-0").spec.clone());
     let silent = model::NodeName::new(&node.unwrap().node_name.unwrap());
+    if let Some(condition) = last_report {
+        let node = world
+            .view()
+            .object(&model::Key::of::<k8s_openapi::api::core::v1::Node>("", silent.as_str()))
+            .unwrap();
+        let mut value = node.value();
+        value["status"]["conditions"] = json!([condition]);
+        let object = model::Object::from_value(&value).unwrap();
+        let put = state::Op::Put { object, expect: state::Expect::Any, part: state::Part::Status };
+        world.apply(vec![state::Command::Write(vec![put])]);
+    }
     let mut pass = |seconds: i64| {
         for _ in 0..seconds {
             world.wait(1);
@@ -278,7 +303,7 @@ fn pod_on_an_unreachable_node_is_replaced_only_after_fencing() {
     assert_eq!(pass(49), (true, false));
     assert_eq!(pass(30), (true, true), "evicted, and not replaced");
     assert_eq!(pass(100), (true, true), "179 s of silence: it may still be stopping");
-    assert_eq!(pass(2), (false, false));
+    pass(2) == (false, false)
 }
 
 #[test]
