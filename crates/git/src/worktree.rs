@@ -43,6 +43,8 @@ pub type Selector<'a> = dyn Fn(&WorktreeFiles<'_>) -> BTreeSet<String> + 'a;
 /// A user's working tree.
 pub struct Worktree {
     repo: Repository,
+    /// The size above which a changed file is refused.
+    file_bytes_max: u64,
     /// Contains Git's files for a directory that is not in a repository.
     _beside: Option<TempDir>,
 }
@@ -71,7 +73,13 @@ impl Worktree {
 
     fn of(repo: Repository, beside: Option<TempDir>) -> Result<Self> {
         repo.odb()?.add_new_mempack_backend(MEMORY_PRIORITY)?;
-        Ok(Self { repo, _beside: beside })
+        Ok(Self { repo, file_bytes_max: PUSH_BYTES_MAX as u64, _beside: beside })
+    }
+
+    /// Makes [`draft`](Self::draft) refuse a changed file above this size.
+    #[must_use]
+    pub fn with_file_limit(self, file_bytes_max: u64) -> Self {
+        Self { file_bytes_max, ..self }
     }
 
     /// The directory of the working tree; `None` for a bare repository.
@@ -139,7 +147,11 @@ impl Worktree {
             selected.contains(path)
                 || !is_nested_clone(path) && file_bytes(&top.join(path)).is_none()
         };
-        check_sizes(top, changed.iter().filter(|path| selected.contains(*path)))?;
+        check_sizes(
+            top,
+            self.file_bytes_max,
+            changed.iter().filter(|path| selected.contains(*path)),
+        )?;
         stage(&mut index, is_wanted)?;
         self.unstage(&mut index, head, is_wanted)?;
         Ok(index.write_tree()?)
@@ -216,11 +228,15 @@ fn small_file(path: &Path) -> Vec<u8> {
 }
 
 /// Refuses files that no cluster would accept, before they are read into memory.
-fn check_sizes<'a>(top: &Path, paths: impl Iterator<Item = &'a String>) -> Result<()> {
+fn check_sizes<'a>(
+    top: &Path,
+    file_bytes_max: u64,
+    paths: impl Iterator<Item = &'a String>,
+) -> Result<()> {
     let sizes = Vec::from_iter(paths.filter_map(|path| Some((file_bytes(&top.join(path))?, path))));
     let total: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
     let Some((bytes, path)) = sizes.into_iter().max() else { return Ok(()) };
-    let limits = [(bytes, PUSH_BYTES_MAX as u64), (total, COMMIT_BYTES_MAX)];
+    let limits = [(bytes, file_bytes_max), (total, COMMIT_BYTES_MAX)];
     match limits.into_iter().find(|(size, limit)| size > limit) {
         Some((_, bytes_max)) => Err(Error::LargeFile { path: path.clone(), bytes, bytes_max }),
         None => Ok(()),

@@ -23,6 +23,10 @@ use crate::{
 /// Seconds that the cluster may take to compare.
 const RESPONSE_SECONDS_MAX: u64 = 70;
 
+/// The largest file that any renderer reads, which is in a chart. A larger one, such as a dump that
+/// ends in `.json`, would be rejected, so it is not sent.
+const FILE_BYTES_MAX: u64 = 5 << 20;
+
 /// Compare files or a revision with the cluster; exit 1 if objects would change, 2 if the changes
 /// would be rejected
 #[derive(clap::Args, Debug)]
@@ -128,7 +132,7 @@ fn find(
     let around =
         if command.alone { None } else { Worktree::discover(dir).map_err(|e| wrong(dir, &e))? };
     let desk = match (around, &command.revision) {
-        (Some(desk), _) => desk,
+        (Some(desk), _) => desk.with_file_limit(FILE_BYTES_MAX),
         (None, Some(revision)) => return Ok(ChangeSource::There(revision.clone())),
         (None, None) => return whole(dir, files),
     };
@@ -148,6 +152,7 @@ fn find(
 /// Only the directory, without history.
 fn whole(dir: &Path, files: &SourceFiles) -> Result<ChangeSource, Error> {
     let desk = Worktree::without_repository(dir).map_err(|e| wrong(dir, &e))?;
+    let desk = desk.with_file_limit(FILE_BYTES_MAX);
     let new = draft(&desk, files).map_err(|e| wrong(dir, &e))?;
     let pack = desk.pack(None, &new).map_err(|e| wrong(dir, &e))?;
     Ok(ChangeSource::Here { old: None, new, pack })
@@ -241,6 +246,9 @@ mod tests {
             let found = find(&command(folder, Some(revision), false), Some(&first)).unwrap();
             assert!(matches!(found, ChangeSource::There(name) if name == revision));
         }
+        fs::File::create(apps.join("dump.json")).unwrap().set_len(FILE_BYTES_MAX + 1).unwrap();
+        let refused = find(&command(&apps, None, false), Some(&first)).unwrap_err();
+        assert!(refused.message.contains("apps/dump.json has"), "{}", refused.message);
         let unrelated = find(&command(&apps, Some("main"), false), Some(&other)).unwrap();
         assert!(
             matches!(unrelated, ChangeSource::There(_)),
