@@ -74,6 +74,10 @@ pub fn cause(pod: &Pod) -> Option<Cause> {
     if let Some(reason) = status.reason.as_deref().filter(|_| has_failed) {
         return Some(failure(reason));
     }
+    // The last known states of the containers are not the cause while no newer ones are known.
+    if status.reason.as_deref() == Some("Unknown") {
+        return of_lost_node(pod).or_else(|| Some(failure("Unknown")));
+    }
     let init = status.init_container_statuses.iter().flatten();
     let main = status.container_statuses.iter().flatten();
     if let Some(cause) = init.chain(main).find_map(of_container) {

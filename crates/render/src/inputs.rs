@@ -41,10 +41,16 @@ impl SourceFiles {
         let is_manifest = |path: &str| {
             below(&root, path).is_some()
                 && ignore.is_manifest(path)
-                && !(is_private(path) && render_file(path, &read(path)).foreign)
+                && !(is_private(path) && is_of_another_tool(path, &read(path)))
         };
         paths.iter().filter(|path| named.contains(*path) || is_manifest(path)).cloned().collect()
     }
+}
+
+/// A kubeconfig has `apiVersion` and `kind` as a manifest does, and credentials.
+fn is_of_another_tool(path: &str, bytes: &[u8]) -> bool {
+    let is_kubeconfig = |value: &Value| value["apiVersion"] == "v1" && value["kind"] == "Config";
+    render_file(path, bytes).foreign || parsed(bytes).iter().any(is_kubeconfig)
 }
 
 /// The paths that the kustomizations and charts below a directory name, also through bases and
@@ -180,6 +186,7 @@ mod tests {
             ("apps/key.json", r#"{"private_key": "secret"}"#),
             ("other/kustomization.yaml", "secretGenerator: [{name: a, envs: [.env]}]"),
             ("other/.env", ""),
+            ("apps/kubeconfig.yaml", "{apiVersion: v1, kind: Config, users: []}"),
         ];
         let all = read.into_iter().chain(foreign).chain(unread.map(|path| (path, "")));
         let files = BTreeMap::from_iter(all);

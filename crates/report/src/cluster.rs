@@ -487,7 +487,8 @@ pub(super) fn node_summary(view: &View, node: &Node) -> NodeSummary {
 
 fn network_of(node: &Node) -> Option<String> {
     let mut conditions = node.status.as_ref()?.conditions.iter().flatten();
-    let reach = conditions.find(|condition| condition.type_ == REACH_CONDITION)?;
+    let reach = conditions
+        .find(|condition| condition.type_ == REACH_CONDITION && condition.status != "Unknown")?;
     reach.message.clone().filter(|_| reach.reason.as_deref() != Some(REACHES_DIRECTLY))
 }
 
