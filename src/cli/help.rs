@@ -8,7 +8,10 @@ const GROUPS: [(&str, &[&str]); 7] = [
         "Setup",
         &["dev", "init", "bootstrap", "server", "agent", "token", "kubeconfig", "monitoring"],
     ),
-    ("Deploy", &["vet", "diff", "plan", "wait", "canary", "promote", "seal", "adopt", "disown"]),
+    (
+        "Deploy",
+        &["vet", "diff", "plan", "sync", "wait", "canary", "promote", "seal", "adopt", "disown"],
+    ),
     ("Rollback and Approval", &["rollback", "approve", "freeze", "thaw"]),
     ("Troubleshooting", &["status", "why", "history", "tree", "logs", "events", "top", "ui"]),
     (

@@ -2,6 +2,7 @@
 //! them the tests are skipped. Every `kubectl.VERSION` beside the first kubectl in the path is
 //! tested as well.
 
+mod applications;
 mod bootstrap;
 mod branches;
 mod certificates;
@@ -15,6 +16,7 @@ mod finalizers;
 mod freezes;
 mod helm;
 mod identity;
+mod independence;
 mod joins;
 mod kubeconfig_user;
 mod kustomizations;

@@ -17,21 +17,21 @@ use serde_json::Value;
 
 use super::world::{World, git, kubectls};
 
-const TOKEN: &str = "glpat-canary-4711";
+pub(crate) const TOKEN: &str = "glpat-canary-4711";
 const SECRET: &str = "hook-canary-4712";
 
 /// One delivery: path, headers, body.
 type Delivery = (String, HeaderMap, Vec<u8>);
 
 /// A server that records the requests that are posted to it, and rejects the first ones.
-struct Fake {
-    port: u16,
+pub(crate) struct Fake {
+    pub(crate) port: u16,
     received: Arc<Mutex<Vec<Delivery>>>,
     _runtime: tokio::runtime::Runtime,
 }
 
 impl Fake {
-    fn start(refusals: usize) -> Self {
+    pub(crate) fn start(refusals: usize) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
         let runtime = runtime.unwrap();
@@ -52,7 +52,7 @@ impl Fake {
         Self { port, received, _runtime: runtime }
     }
 
-    fn to(&self, path: &str) -> Vec<(HeaderMap, Value)> {
+    pub(crate) fn to(&self, path: &str) -> Vec<(HeaderMap, Value)> {
         let received = self.received.lock().unwrap();
         let here = received.iter().filter(|(p, _, _)| p == path);
         here.map(|(_, headers, body)| (headers.clone(), serde_json::from_slice(body).unwrap()))

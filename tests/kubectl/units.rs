@@ -10,7 +10,7 @@ use super::{
 
 impl Team {
     /// Writes a file in the team's work tree; an empty text deletes the file.
-    fn writes(&self, path: &str, text: &str) {
+    pub(crate) fn writes(&self, path: &str, text: &str) {
         let file = self.world.work().join("../team").join(path);
         match text {
             "" => fs::remove_file(file).unwrap(),
@@ -22,7 +22,7 @@ impl Team {
     }
 
     /// Commits all changes with this message, and pushes them.
-    fn pushes_all(&self, message: &str) -> String {
+    pub(crate) fn pushes_all(&self, message: &str) -> String {
         let checkout = self.world.work().join("../team");
         git(&checkout, &["add", "--all"]);
         git(&checkout, &["commit", "--quiet", "--allow-empty", "--message", message]);
@@ -31,7 +31,7 @@ impl Team {
     }
 
     /// A `GitSource` whose units are the directories of `apps`.
-    fn by_unit(&self, more: &str) -> String {
+    pub(crate) fn by_unit(&self, more: &str) -> String {
         let url = fs::canonicalize(self.world.work().join("../team.git")).unwrap();
         format!(
             "{TEAM}apiVersion: mainstay.io/v1\nkind: GitSource\nmetadata: {{name: team}}\n\
@@ -41,7 +41,7 @@ impl Team {
     }
 
     /// A field of a source's status.
-    fn status(&self, source: &str, field: &str) -> String {
+    pub(crate) fn status(&self, source: &str, field: &str) -> String {
         self.get(0, &["gitsource", source, "-o", &format!("jsonpath={{.status.{field}}}")])
     }
 
@@ -49,7 +49,7 @@ impl Team {
         self.status(source, "conditions[?(@.type==\"Ready\")].message")
     }
 
-    fn waits_for(&self, source: &str, what: &str) {
+    pub(crate) fn waits_for(&self, source: &str, what: &str) {
         self.world.until(&format!("{source} says {what}"), || self.ready(source).contains(what));
     }
 

@@ -27,9 +27,17 @@ pub(crate) struct Used {
 
 impl Cluster {
     pub(crate) fn start() -> Self {
+        Self::start_with_tools(&[])
+    }
+
+    /// A cluster whose server also finds the programs in these directories.
+    pub(crate) fn start_with_tools(directories: &[PathBuf]) -> Self {
         let cluster = Self { dir: tempfile::tempdir().unwrap() };
         // With `warn` a push with mistakes is accepted, as the test needs a rejected commit.
-        let output = cluster.mainstay(&["dev", "--detach", "--on-push", "warn"]);
+        let mut command = cluster.command(&["dev", "--detach", "--on-push", "warn"]);
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let path = directories.iter().cloned().chain(std::env::split_paths(&path));
+        let output = command.env("PATH", std::env::join_paths(path).unwrap()).output().unwrap();
         assert!(output.status.success(), "{output:?}\n{}", cluster.log());
         let work = cluster.work();
         cluster.git(&["init", "-q", "-b", "main", work.to_str().unwrap()]);
@@ -49,8 +57,13 @@ impl Cluster {
     }
 
     fn mainstay(&self, args: &[&str]) -> Output {
+        self.command(args).output().unwrap()
+    }
+
+    fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mainstay"));
-        command.args(args).arg("--dir").arg(self.path("dev")).output().unwrap()
+        command.args(args).arg("--dir").arg(self.path("dev"));
+        command
     }
 
     fn git(&self, args: &[&str]) -> String {

@@ -56,6 +56,11 @@ fn packages() -> PathBuf {
     Path::new(env!("CARGO_BIN_EXE_mainstay")).ancestors().nth(2).unwrap().join("tools/page")
 }
 
+/// The directory with Helm, which the same command installs.
+fn helm() -> PathBuf {
+    packages().with_file_name("helm/bin")
+}
+
 fn missing() -> Option<&'static str> {
     let is_there = |program: &str| {
         Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success())
@@ -63,7 +68,9 @@ fn missing() -> Option<&'static str> {
     match () {
         () if !is_there("node") => Some("needs node"),
         () if !is_there("chromium") => Some("needs chromium"),
-        () if !packages().join("node_modules").exists() => Some("needs `tests/run prepare`"),
+        () if !packages().join("node_modules").exists() || !helm().exists() => {
+            Some("needs `tests/run prepare`")
+        }
         () => None,
     }
 }
@@ -104,6 +111,8 @@ fn drive(cluster: &Cluster, script: &str) {
         .env("SERVER", format!("{}/ui/", cluster.addresses()["api"]))
         .env("INGRESS", cluster.ingress())
         .env("WORK", cluster.path("work"))
+        .env("MAINSTAY", env!("CARGO_BIN_EXE_mainstay"))
+        .env("CLUSTER", cluster.path("dev"))
         .status()
         .unwrap();
     assert!(status.success(), "{}", cluster.log());
@@ -140,6 +149,24 @@ fn every_kind_is_listed_with_details_graphs_and_logs() {
     on_new_cluster("tests/page/resources.js");
 }
 
+#[test]
+fn each_application_has_a_page_whose_actions_touch_only_its_source() {
+    on_new_cluster("tests/page/applications.js");
+}
+
+#[test]
+fn user_signs_in_with_openid_connect_in_a_browser() {
+    if let Some(missing) = missing() {
+        return testutil::skip(&testutil::test_name(), testutil::Missing::Setup, missing);
+    }
+    let status = Command::new("node")
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/page/sign-in.js"))
+        .env("NODE_PATH", packages().join("node_modules"))
+        .env("MAINSTAY", env!("CARGO_BIN_EXE_mainstay"))
+        .status();
+    assert!(status.unwrap().success());
+}
+
 fn on_new_cluster(script: &'static str) {
     if let Some(missing) = missing() {
         testutil::skip(&testutil::test_name(), testutil::Missing::Setup, missing);
@@ -147,7 +174,7 @@ fn on_new_cluster(script: &'static str) {
     }
     node::inside(&testutil::test_name(), async move {
         node::load_image().await;
-        let cluster = Cluster::start();
+        let cluster = Cluster::start_with_tools(&[helm()]);
         let web = cluster.commit("web.yaml", WEB);
         cluster.wait_healthy(&web);
         // Chromium aborts its requests when the pod's interface gets its link-local address.

@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
+use k8s_openapi::api::core::v1::Pod;
 use kinds::KindInfo;
 use model::{CommitId, CommitName, Key, NodeName, Object};
 use report::{
@@ -30,7 +30,7 @@ use super::{
     gzip,
     streams::log::{self, LogRequest},
 };
-use crate::RollbackRequest;
+use crate::{PromoteRequest, RollbackRequest, fairness::previews};
 
 pub use crate::backend::RollbackReport;
 
@@ -144,7 +144,7 @@ struct CommitsQuery {
     namespace: Option<String>,
 }
 
-fn main_source() -> String {
+pub(super) fn main_source() -> String {
     MAIN_SOURCE.to_owned()
 }
 
@@ -161,7 +161,7 @@ async fn commits(
 }
 
 /// Rejects an unknown source.
-fn is_followed(view: &View, source: &str) -> Result<(), Failure> {
+pub(super) fn is_followed(view: &View, source: &str) -> Result<(), Failure> {
     match source == MAIN_SOURCE || view.get::<kinds::GitSource>("", source).is_some() {
         true => Ok(()),
         false => Err(Failure::not_found(format!("source {source} not found"))),
@@ -273,24 +273,34 @@ struct PlanQuery {
 
 async fn plan(
     State(api): State<Api>,
+    Extension(user): Extension<User>,
     Query(query): Query<PlanQuery>,
 ) -> Result<Json<PlanReport>, Failure> {
     is_followed(&api.view(), &query.source)?;
+    let _turn = previews::turn(&api, &user).await?;
     api.backend.plan(query.source, query.revision, query.merged).await.map(Json)
 }
 
 /// The changes of a commit relative to its parent.
 async fn difference(
     State(api): State<Api>,
+    Extension(user): Extension<User>,
     Path(commit): Path<String>,
     Query(query): Query<CommitsQuery>,
 ) -> Result<Json<PlanReport>, Failure> {
     is_followed(&api.view(), &query.source)?;
+    let _turn = previews::turn(&api, &user).await?;
     api.backend.difference(CommitName::new(&query.source, &full_id(&commit)?)).await.map(Json)
 }
 
-async fn branches(State(api): State<Api>) -> Result<Json<Vec<BranchLine>>, Failure> {
-    api.backend.branches().await.map(Json)
+async fn branches(
+    State(api): State<Api>,
+    Extension(user): Extension<User>,
+    Query(query): Query<CommitsQuery>,
+) -> Result<Json<Vec<BranchLine>>, Failure> {
+    is_followed(&api.view(), &query.source)?;
+    let _turn = previews::turn(&api, &user).await?;
+    api.backend.branches(query.source).await.map(Json)
 }
 
 async fn node(
@@ -333,11 +343,13 @@ struct DiffQuery {
 
 async fn diff(
     State(api): State<Api>,
+    Extension(user): Extension<User>,
     Query(query): Query<DiffQuery>,
     pack: Bytes,
 ) -> Result<Json<PlanReport>, Failure> {
     let old = query.old.as_deref().map(full_id).transpose()?;
     is_followed(&api.view(), &query.source)?;
+    let _turn = previews::turn(&api, &user).await?;
     api.backend.compare(query.source, old, full_id(&query.new)?, pack, query.merged).await.map(Json)
 }
 
@@ -363,6 +375,8 @@ async fn rollback(
     }
     let mut request =
         RollbackRequest { source, failed, revision, head, dry_run, user: user.name.clone() };
+    // A rollback is urgent, and is never refused for the time that previews took.
+    let _turn = if dry_run { Some(previews::turn(&api, &user).await?) } else { None };
     if !dry_run && !authz::can_roll_back_all(&api.view(), &user) {
         let preview = RollbackRequest { dry_run: true, ..request.clone() };
         let preview = api.backend.rollback(preview).await?;
@@ -401,7 +415,10 @@ fn may_roll_back(view: &View, user: &User, preview: &RollbackReport) -> Result<(
 
 #[derive(Deserialize)]
 struct PromoteQuery {
+    #[serde(default = "main_source")]
+    source: String,
     revision: String,
+    commit: Option<String>,
 }
 
 async fn promote(
@@ -409,8 +426,15 @@ async fn promote(
     Extension(peer): Extension<Peer>,
     Query(query): Query<PromoteQuery>,
 ) -> Result<Json<RollbackReport>, Failure> {
-    let commit = api.backend.promote(query.revision, peer).await?;
-    Ok(Json(RollbackReport { commit: commit.to_string(), ..RollbackReport::default() }))
+    let PromoteQuery { source, revision, commit } = query;
+    is_followed(&api.view(), &source)?;
+    let commit = commit.as_deref().map(full_id).transpose()?;
+    let commit = api
+        .backend
+        .promote(PromoteRequest { source: source.clone(), revision, commit }, peer)
+        .await?;
+    let source = Some(source).filter(|source| source != MAIN_SOURCE);
+    Ok(Json(RollbackReport { commit: commit.to_string(), source, ..RollbackReport::default() }))
 }
 
 #[derive(Deserialize)]
@@ -590,7 +614,7 @@ async fn objects(State(api): State<Api>, Query(query): Query<ListQuery>) -> Json
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct LogsQuery {
-    /// A pod or a Deployment: `web-1`, `pod/web-1` or `deployment/web`.
+    /// A pod or a workload: `web-1`, `pod/web-1` or `deployment/web`.
     object: String,
     #[serde(default = "default_namespace")]
     namespace: String,
@@ -618,11 +642,11 @@ fn log_request(view: &View, query: LogsQuery) -> Result<(NodeName, LogRequest), 
         false => format!("pod/{}", query.object),
     };
     let object = find(view, &text, &query.namespace)?;
-    if !object.key().is::<Pod>() && !object.key().is::<Deployment>() {
-        let text = format!("{} has no logs: specify a pod or a deployment", object.key());
+    if !object.key().is::<Pod>() && !kinds::is_workload(object.key()) {
+        let text = format!("{} has no logs: specify a pod or a workload", object.key());
         return Err(Failure::bad_request(text));
     }
-    let (key, pod, node) = speaker(view, object)
+    let (key, pod, node) = speaker(view, object, query.previous)
         .ok_or_else(|| Failure::not_found(format!("{} has no scheduled pods", object.key())))?;
     let containers = pod.spec.iter().flat_map(|spec| {
         spec.containers.iter().chain(spec.init_containers.iter().flatten()).map(|c| c.name.as_str())
@@ -652,14 +676,27 @@ fn log_request(view: &View, query: LogsQuery) -> Result<(NodeName, LogRequest), 
 }
 
 /// Chooses the pod whose log is shown for an object: preferably a pod that is not being deleted,
-/// then a ready one, then a running one, then the first by name.
-fn speaker<'a>(view: &'a View, object: &'a Object) -> Option<(&'a Key, &'a Pod, NodeName)> {
+/// then a ready one, then a running one, then the first by name. For a `previous` container, the
+/// pod with the most restarts comes first.
+fn speaker<'a>(
+    view: &'a View,
+    object: &'a Object,
+    previous: bool,
+) -> Option<(&'a Key, &'a Pod, NodeName)> {
     let mut pods = report::pods_of(view, object);
     let runs = |pod: &Object| {
         let status = pod.view::<Pod>().and_then(|pod| pod.status.as_ref());
         status.is_some_and(|status| status.phase.as_deref() == Some("Running"))
     };
-    pods.sort_by_key(|pod| (pod.is_terminating(), !report::own_health(pod).settled, !runs(pod)));
+    let restarts = |pod: &Object| {
+        let status = pod.view::<Pod>().and_then(|pod| pod.status.as_ref()).filter(|_| previous);
+        let containers =
+            status.into_iter().flat_map(|status| status.container_statuses.iter().flatten());
+        std::cmp::Reverse(containers.map(|container| container.restart_count).max().unwrap_or(0))
+    };
+    pods.sort_by_key(|pod| {
+        (restarts(pod), pod.is_terminating(), !report::own_health(pod).settled, !runs(pod))
+    });
     let node = |pod: &Pod| pod.spec.as_ref()?.node_name.as_deref().map(NodeName::new);
     let bound = |o: &'a Object| {
         let pod = o.view::<Pod>()?;

@@ -14,6 +14,7 @@
 //! | `/api/V/…` `/apis/G/V/…` | authorized users | objects ([`resources`], whose docs list the integration points for other modules) |
 //! | `/apis/metrics.k8s.io/…` | authorized users | the current CPU and memory usage of nodes and pods ([`top`]) |
 //! | `/apis/G/V/…` of an APIService with a Service | authorized users | the response of that Service ([`aggregation`]) |
+//! | `/mainstay/v1/login` | anyone | the identity providers of the web UI, and tokens from them |
 //! | `POST /hooks/git` | anyone (the backend checks the signature) | whether the pushed repository is a source |
 //! | `/openapi/v2` `/openapi/v3` | authorized users | the OpenAPI documents of all resources |
 //! | `/.well-known/openid-configuration` `/openid/v1/jwks` | authorized users | the keys that verify tokens ([`tokens`]) |
@@ -30,6 +31,7 @@
 mod admission;
 mod adopt;
 mod aggregation;
+pub mod applications;
 mod audit;
 mod authn;
 mod authz;
@@ -51,6 +53,7 @@ mod gate;
 mod gzip;
 mod headers;
 mod health;
+mod login;
 mod manifest;
 mod metrics;
 mod monitoring;
@@ -80,8 +83,9 @@ pub use aggregation::{
 pub use audit::{Audit, AuditAction, AuditLevel, AuditSettings};
 pub use backend::{
     Backend, Check, DisownReport, DisownRequest, Draft, ExtensionProxy, GitOpsBackend,
-    HealthBackend, MonitoringRequest, NodeProxy, RollbackRequest, SchedulerBackend, SecretsBackend,
-    StoreBackend, TokenBackend, WriteRequest,
+    HealthBackend, LoginGrant, LoginProvider, LoginRequest, LoginTokens, MonitoringRequest,
+    NodeProxy, PromoteRequest, RollbackRequest, SchedulerBackend, SecretsBackend, StoreBackend,
+    TokenBackend, WriteRequest,
 };
 pub use caller::{Peer, User};
 pub use canaries::{CanaryCommand, CanaryVerb};

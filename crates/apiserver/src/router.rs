@@ -18,10 +18,10 @@ use futures_util::{FutureExt, future::BoxFuture};
 use tower::{Service, ServiceExt};
 
 use crate::{
-    Api, BODY_BYTES_MAX, Backend, Peer, RequestInfo, User, adopt, aggregation, audit, authn, authz,
-    canaries, cli_routes, discovery, disown, failure, fairness, foreign, freeze, gate, headers,
-    health, manifest, metrics, monitoring, openapi, request, resources, reviews, terminal, tokens,
-    top, ui,
+    Api, BODY_BYTES_MAX, Backend, Peer, RequestInfo, User, adopt, aggregation, applications, audit,
+    authn, authz, canaries, cli_routes, discovery, disown, failure, fairness, foreign, freeze,
+    gate, headers, health, login, manifest, metrics, monitoring, openapi, request, resources,
+    reviews, terminal, tokens, top, ui,
 };
 
 /// The routes of a server. The TLS listener puts a [`Peer`] into the extensions of each request
@@ -48,6 +48,7 @@ fn tls(api: Api) -> Front {
     let closed = cli_routes::routes()
         .merge(freeze::routes())
         .merge(adopt::routes())
+        .merge(applications::routes())
         .merge(manifest::routes());
     let closed = closed
         .merge(terminal::routes())
@@ -63,7 +64,8 @@ fn tls(api: Api) -> Front {
         .route("/readyz", get(health::ready))
         .route("/readyz/{check}", get(health::one))
         .route("/version", get(health::version))
-        .route("/hooks/git", post(cli_routes::hook));
+        .route("/hooks/git", post(cli_routes::hook))
+        .merge(login::routes());
     let known = Router::new()
         .route("/", get(discovery::paths))
         .route("/api", get(discovery::core))

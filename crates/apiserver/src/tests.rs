@@ -335,8 +335,12 @@ impl crate::GitOpsBackend for Fake {
         .boxed()
     }
 
-    fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        self.note(format!("promote {revision} by {}", who.user));
+    fn promote(
+        &self,
+        request: crate::PromoteRequest,
+        who: Peer,
+    ) -> BoxFuture<'_, Result<CommitId, Failure>> {
+        self.note(format!("promote {} by {}", request.revision, who.user));
         async { Err(Failure::conflict("a.yaml: both changed it")) }.boxed()
     }
 

@@ -21,7 +21,7 @@ const AHEAD_SECONDS_MAX: i64 = 300;
 const RESERVED: &str = "system:";
 
 /// An identity provider whose OpenID Connect ID tokens authenticate users. Has the fields of
-/// Kubernetes' AuthenticationConfiguration, plus `signingAlgorithms` and
+/// Kubernetes' AuthenticationConfiguration, plus `signingAlgorithms`, `webLogin` and
 /// `certificateAuthorityFile`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -39,6 +39,24 @@ pub struct JwtAuthenticator {
     /// Accepted signature algorithms (`RS256`, `ES256`, …). Defaults to all supported algorithms.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub signing_algorithms: Vec<String>,
+    /// Lets users sign in to the web UI with this provider.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub web_login: Option<WebLogin>,
+}
+
+/// The web UI as a client of an identity provider. Register `https://SERVER/ui/` as its redirect URI.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct WebLogin {
+    /// The client ID, which must be one of `issuer.audiences`.
+    #[serde(rename = "clientID")]
+    pub client_id: String,
+    /// File containing the client secret. Leave it unset for a public client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_secret_file: Option<PathBuf>,
+    /// The scopes to request. Defaults to `openid`, `email` and `profile`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scopes: Vec<String>,
 }
 
 /// An identity provider.

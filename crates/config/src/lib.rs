@@ -15,7 +15,7 @@ pub use agent::{
 pub use cluster_settings::{ClusterSettings, Section, SettingsRecord};
 pub use jwt::{
     ClaimMapping, ClaimMappings, ClaimRule, DistributedClaim, ExtraMapping, JwtAuthenticator,
-    JwtIssuer, JwtRules, JwtUser, UserRule,
+    JwtIssuer, JwtRules, JwtUser, UserRule, WebLogin,
 };
 pub use server::{
     API_PORT, AcmeConfig, AuditConfig, AuditLevelConfig, AuthenticationConfig, AutoscalingConfig,

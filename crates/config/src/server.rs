@@ -116,8 +116,12 @@ pub struct NotifyConfig {
     pub kind: NoticeKind,
     /// URL of the receiver: `https://`, or `http://` if no token is used.
     pub url: String,
+    /// The sources and units whose commits are reported. Defaults to all of them; for a Git host,
+    /// to those in the main source's repository.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<String>,
     /// Context name of the cluster's commit statuses on a Git host. Defaults to `mainstay`. Each
-    /// cluster needs a different name.
+    /// cluster needs a different name. Sources other than `main` append `/SOURCE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<String>,
     /// File containing the token for a Git host, or for a webhook's `Authorization` header.

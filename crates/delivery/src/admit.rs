@@ -29,13 +29,13 @@ use crate::{
     approval,
     canaries::{self, CanaryRequest, start::Start},
     candidate::{changed, first_seen, record, status_of},
-    commit_policy, deadline, deletion,
+    commit_policy, deadline, deferred_deletion, deletion,
     deletion::{Pruning, Removal},
-    dropped, failure,
+    dropped, earlier_faults, failure,
     failure::{FAILED_BEFORE, RETRY_TRAILER},
-    freeze, hook_selection, ingress_class, order, purpose, recovery, restart,
+    freeze, handover, hook_selection, ingress_class, order, purpose, recovery, restart,
     rollback::retention,
-    rollout, runtime_fields, source_order, source_policy, stopped, storage,
+    rollout, runtime_fields, source_order, source_policy, stopped, storage, waiting,
 };
 pub use crate::{
     candidate::{Candidate, Facts, PerCommit, differs},
@@ -60,7 +60,9 @@ pub fn is_news(view: &View, source: &str, tip: &CommitId, now: Timestamp) -> boo
     let known = view.get::<Commit>("", tip.as_str());
     known.map(|commit| &commit.status).is_none_or(|status| match status.state {
         CommitState::Refused => false,
-        CommitState::Held => status.hold.as_ref().is_none_or(|hold| hold.until_at <= now.0),
+        CommitState::Held => {
+            status.hold.as_ref().is_none_or(|hold| freeze::has_ended(view, hold, now))
+        }
         _ => status.failure.is_none(),
     })
 }
@@ -85,6 +87,7 @@ pub fn candidate(
     let name = spec.source.as_str();
     let mut custom = custom_keys(view, name);
     let kinds = kinds(view, name, manifests);
+    let is_read = problems.is_empty() && manifests.is_complete();
     let manifests = &manifests.with_custom(&kinds, &mut custom);
     let scaled = autoscaled(view, name, manifests);
     // Without its autoscaler, a workload returns to the replica count in its file.
@@ -139,6 +142,7 @@ pub fn candidate(
     wanted.retain(|desired| is_applied(view, desired));
     // Further problems would tell a team about objects that it is not allowed to manage.
     wanted.retain(|desired| source_policy::allows(name, source, desired.object.key()));
+    let handed_over = handover::remove_taken(view, &mut wanted);
     storage::unbind(&mut wanted);
     problems.extend(runtime_fields::merge_all(view, &kinds, manifests, &mut wanted));
     let hooks = hook_selection::select(view, manifests, purpose, &mut wanted, &mut deletes);
@@ -152,7 +156,7 @@ pub fn candidate(
     let canary = CanaryRequest::of(&trailers, &per_commit, &mut problems);
     problems.extend(order::problems(view, name, manifests, &wanted));
     problems.extend(crate::replicated::problems(view, name, manifests, &wanted));
-    problems.extend(wanted.iter().filter_map(|desired| view.claimed(desired)));
+    problems.extend(wanted.iter().filter_map(|desired| view.ownership_conflict(desired)));
     if name != MAIN_SOURCE {
         let changed = wanted.iter().filter(|desired| differs(view, desired));
         problems.extend(crate::source_account::not_allowed(view, source, changed, &deletes));
@@ -160,6 +164,7 @@ pub fn candidate(
     let mut warnings = manifests.warnings();
     warnings.extend(pruning.warnings);
     warnings.extend(settings.warnings);
+    warnings.extend(handed_over);
     warnings.extend(crate::service_cidr::deleted_in_use(view, &wanted, &deletes));
     if per_commit.approved.is_some() && problems.iter().any(approval::is_deletion) {
         let message = format!("{} covers only the deletions of its own commit", render::TRAILER);
@@ -188,7 +193,12 @@ pub fn candidate(
         freeze::overrides(&trailers) || per_commit.unfrozen.iter().any(|keys| keys.contains(key))
     };
     let held = freeze::hold(view, name, manifests, &wanted, &deletes, is_unfrozen, seen_at);
+    let awaited = waiting::missing_definition(&problems);
     let mut candidate = Candidate {
+        is_complete: is_read && (manifests.is_complete() || awaited.is_some()),
+        is_repeat: false,
+        awaited,
+        deferred: BTreeMap::new(),
         held: held.filter(|_| problems.is_empty()),
         repeats,
         purpose,
@@ -502,12 +512,14 @@ pub fn admit(
             retried_content: candidate.retried_content.clone(),
             reverts: candidate.reverts.clone(),
             scaled_to_zero: stopped::by_commit(view, candidate.purpose, &changed),
+            earlier_faults: earlier_faults::before(view, &candidate.spec.source, &changed),
             not_restarted: restart::not_restarted(view, candidate, &changed),
             ..CommitRollout::default()
         }),
         unpushed: candidate.unpushed.clone(),
         dropped: dropped::listed(view, candidate, now),
         retained: candidate.retained.clone(),
+        deferred_deletions: deferred_deletion::listed(view, candidate),
         prune_when_unused: crate::unused_config::waiting(view, candidate)
             .iter()
             .map(Key::to_path)
@@ -534,8 +546,7 @@ fn as_it_is(
     candidate: &Candidate,
     changed: &[&DesiredObject],
 ) -> Result<Option<Object>, ObjectError> {
-    let runs = view.head_of(&candidate.spec.source).is_some_and(|h| h.commit == candidate.commit);
-    let same = runs && changed.is_empty() && candidate.deletes.is_empty();
+    let same = candidate.is_head(view) && changed.is_empty() && candidate.deletes.is_empty();
     let known = view.commit(&candidate.name()).filter(|_| same);
     known.map(|known| record(candidate, known.status.clone())).transpose()
 }
@@ -585,11 +596,10 @@ fn adopt(
     });
     let chunks = chunks(managed.chain(objects));
     let waiting = crate::unused_config::waiting(view, candidate);
-    let (mut left, deletes): (Vec<Key>, Vec<Key>) = candidate
-        .deletes
-        .iter()
-        .cloned()
-        .partition(|key| waiting.contains(key) || deferred.contains(key));
+    let (mut left, deletes): (Vec<Key>, Vec<Key>) =
+        candidate.deletes.iter().cloned().partition(|key| {
+            waiting.contains(key) || deferred.contains(key) || candidate.deferred.contains_key(key)
+        });
     left.extend(candidate.left.iter().cloned());
     let parts = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
     let adopt = |(i, upserts): (usize, Vec<DesiredObject>)| Adopt {
@@ -621,9 +631,9 @@ pub fn refuse(
     problems: Vec<Problem>,
     now: Timestamp,
 ) -> Result<Vec<Command>, ObjectError> {
-    let mut commands = Vec::new();
+    let mut commands = waiting::displaced(view, &candidate.name())?;
     if !candidate.name().is_main() {
-        commands = source_policy::refused(view, candidate, problems.clone(), now)?;
+        commands.extend(source_policy::refused(view, candidate, problems.clone(), now)?);
         let known = view.commit(&candidate.name());
         if known.is_some_and(|known| known.status.timings.admitted_at.is_some()) {
             // The commit was accepted before, and its record keeps the outcome.

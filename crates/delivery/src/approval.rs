@@ -29,14 +29,12 @@ pub fn of_commit(view: &View, name: &CommitName, reason: &str) -> Option<Option<
 /// The trailer of an empty commit that approves the commits below it; `None` if approval would not
 /// help.
 fn approval(status: &CommitStatus, reason: &str) -> Option<(String, String)> {
-    let is_only_deletion = !status.problems.is_empty() && status.problems.iter().all(is_deletion);
-    match status.state {
-        CommitState::Held => Some((freeze::OVERRIDE_TRAILER.to_owned(), reason.to_owned())),
-        CommitState::Refused if is_only_deletion => {
-            Some((render::TRAILER.to_owned(), "yes".into()))
-        }
-        _ => None,
-    }
+    let (key, value) = if status.is_frozen() {
+        (freeze::OVERRIDE_TRAILER, reason)
+    } else {
+        (render::TRAILER, "yes")
+    };
+    status.awaits_approval().then(|| (key.to_owned(), value.to_owned()))
 }
 
 #[cfg(test)]
@@ -61,7 +59,11 @@ mod tests {
         let ask = "the commit deletes all: add the trailer \"Prune-Approved: yes\" if it is meant";
         let deletes = trailers(&status(CommitState::Refused, &[ask]));
         assert_eq!(deletes.as_deref(), Some("Prune-Approved: yes"));
-        let held = trailers(&status(CommitState::Held, &[]));
+        let held = trailers(&CommitStatus {
+            hold: Some(Default::default()),
+            ..status(CommitState::Held, &[])
+        });
+        assert_eq!(approval(&status(CommitState::Held, &[]), "why"), None, "it lacks an input");
         assert_eq!(held.as_deref(), Some("Freeze-Override: the audit is over"));
         assert_eq!(trailers(&status(CommitState::Refused, &[ask, "unknown field"])), None);
         assert_eq!(trailers(&status(CommitState::Refused, &[])), None);

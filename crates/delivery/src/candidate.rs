@@ -71,6 +71,16 @@ pub struct Candidate {
     pub deletes: Vec<Key>,
     /// The objects that were removed from the commit but are kept because of their annotations.
     pub left: Vec<Key>,
+    /// Those of `deletes` and `left` whose deletion is [deferred](crate::deferred_deletion), each
+    /// with the time at which its removal was first seen.
+    pub deferred: BTreeMap<Key, i64>,
+    /// Whether all files were rendered, so that the objects of the commit are known.
+    pub is_complete: bool,
+    /// The input for which the commit [waits](crate::waiting) instead of being rejected. It is
+    /// among the `problems`.
+    pub awaited: Option<Problem>,
+    /// Whether the files are those of a commit that the source has evaluated before.
+    pub is_repeat: bool,
     /// The problems of the commit; a single problem rejects the whole commit.
     pub problems: Vec<Problem>,
     /// The warnings for the commit's author; they do not reject the commit.
@@ -104,6 +114,18 @@ pub struct Candidate {
 }
 
 impl Candidate {
+    /// Makes the commit wait for the input that `problem` names in its reason.
+    pub fn wait_for(&mut self, problem: Problem) {
+        self.problems.retain(|other| other.message != problem.message);
+        self.problems.insert(0, problem.clone());
+        self.awaited = Some(problem);
+    }
+
+    /// Whether the commit is the applied commit of its source.
+    pub fn is_head(&self, view: &View) -> bool {
+        view.head_of(&self.spec.source).is_some_and(|head| head.commit == self.commit)
+    }
+
     /// Whether an object of the commit is a hook that does not run with it.
     pub fn skips(&self, desired: &DesiredObject) -> bool {
         let runs = self.hooks.contains(desired.object.key()) && desired.origin.ended.is_none();

@@ -1,6 +1,7 @@
 //! The state of an accepted commit: in progress, healthy, degraded, or superseded.
 //!
-//! The applied commit of a source shows the health of all its workloads. Whether a commit is rolled
+//! The applied commit of a source shows the health of all its workloads, except for their
+//! `earlier_faults`. Whether a commit is rolled
 //! back depends only on its own rollout (`rollout_status`), which continues when a later commit
 //! runs.
 
@@ -22,7 +23,7 @@ use model::{CommitId, CommitName, GroupKind, Key, Object, Timestamp};
 use state::{Change, Command, Head, OutboxItem, View};
 
 use crate::{
-    blocked, canaries, commit_conditions, commit_timings, failure,
+    blocked, canaries, commit_conditions, commit_timings, earlier_faults, failure,
     failure::{PROBLEMS_MAX, RevertOutcome},
     health::{AWAY_SECONDS, NODE_FAULT, health_summary, is_current, unconfirmed},
     host_fault::FaultyNodes,
@@ -178,6 +179,7 @@ fn plan_source(
             if status.timings.failed_at.is_none() {
                 commit_timings::note(view, &name, &mut status.timings, inputs.now);
             }
+            earlier_faults::update(view, source, status, unready);
             wake_at.extend(update_health(view, &name, head, status, unready, health.count, inputs));
         }
     }
@@ -369,12 +371,20 @@ fn update_health(
     count: usize,
     inputs: &Inputs<'_>,
 ) -> Option<Timestamp> {
+    let (exempt, unready): (Vec<_>, Vec<_>) =
+        unready.iter().partition(|one| earlier_faults::is_exempt(status, one));
     let Some(first) = unready.first() else {
-        heal(status, count, inputs.now);
+        heal(status, count, &exempt, inputs.now);
         return None;
     };
-    let was_healthy = status.timings.healthy_at.is_some();
-    let deadline = (!was_healthy && !canaries::is_in_progress(view, source))
+    let was_healthy = status.timings.healthy_at.is_some() || status.has_earlier_faults();
+    // The rollout of an earlier commit has its own deadline.
+    let is_of_others = |one: &&Unready| {
+        one.membership.as_ref().is_some_and(|member| member.owner != *id)
+            && status.is_earlier_fault(&one.waiting.key)
+    };
+    let has_deadline = !was_healthy && !unready.iter().all(is_of_others);
+    let deadline = (has_deadline && !canaries::is_in_progress(view, source))
         .then(|| rollout_status::deadline(view, source, status, head.at, inputs));
     let is_late = deadline.is_some_and(|deadline| deadline <= inputs.now);
     // A workload in a rollout uses that rollout's deadline, and its failure is attributed to that
@@ -406,13 +416,13 @@ fn update_health(
     }
     if !was_healthy {
         (status.state, status.reason) = (CommitState::Progressing, "Progressing".to_owned());
-        let ready = count.saturating_sub(unready.len());
+        let ready = count.saturating_sub(unready.len() + exempt.len());
         status.message =
             format!("{ready} of {count} workloads are ready; {}", cause.problem.message);
     } else {
         // The state is kept for a while, but the count must be accurate.
         let unavailable = unready.iter().filter(|u| u.waiting.away_since.is_some()).count();
-        status.message = ready_message(count.saturating_sub(unavailable), count);
+        status.message = ready_message(count.saturating_sub(unavailable + exempt.len()), count);
     }
     settled().filter_map(|waiting| waiting.away_since).map(down_at).chain(deadline).min()
 }
@@ -425,12 +435,18 @@ fn ready_message(ready: usize, count: usize) -> String {
     }
 }
 
-fn heal(status: &mut CommitStatus, count: usize, now: Timestamp) {
+fn heal(status: &mut CommitStatus, count: usize, earlier_faults: &[&Unready], now: Timestamp) {
     status.state = CommitState::Healthy;
-    status.reason = "Healthy".to_owned();
-    status.message = ready_message(count, count);
+    status.message = ready_message(count.saturating_sub(earlier_faults.len()), count);
     status.problems = Vec::new();
-    status.timings.healthy_at.get_or_insert(now.0);
+    if let Some(first) = earlier_faults.first() {
+        let which = with_more(&first.waiting.key.to_string(), earlier_faults.len());
+        CommitStatus::OTHERS_NOT_READY.clone_into(&mut status.reason);
+        status.message += &format!("; not ready since before this commit: {which}");
+    } else {
+        status.reason = "Healthy".to_owned();
+        status.timings.healthy_at.get_or_insert(now.0);
+    }
     if let Some(rollout) = &mut status.rollout {
         (rollout.state, rollout.message) = (RolloutState::Complete, String::new());
     }

@@ -110,6 +110,30 @@ pub(crate) fn still_holds(view: &View, hold: &CommitHold, judged: u64, now: Time
     hold.until_at > now.0 && freeze.is_some_and(|freeze| freeze.revision().0 <= judged)
 }
 
+/// Whether the freeze that blocked a commit has expired or was lifted.
+pub(crate) fn has_ended(view: &View, hold: &CommitHold, now: Timestamp) -> bool {
+    hold.until_at <= now.0 || view.object(&Key::of::<Freeze>("", &hold.freeze)).is_none()
+}
+
+/// The freeze that blocks a tip although the tip does not have it: it was applied but never pushed,
+/// so the tip cannot have lifted it. `pushed` are the objects of the last commit from the branch.
+pub fn unpushed_hold(
+    view: &View,
+    candidate: &Candidate,
+    pushed: &Manifests,
+    trailers: &[(String, String)],
+) -> Option<CommitHold> {
+    if overrides(trailers) || !candidate.problems.is_empty() {
+        return None;
+    }
+    let mut freezes = active(view, &candidate.spec.source, None, candidate.seen_at);
+    freezes.retain(|name, _| {
+        let key = Key::of::<Freeze>("", name);
+        !pushed.contains(&key) && candidate.deletes.contains(&key)
+    });
+    last_to_expire(freezes, &changed(view, &candidate.wanted, &candidate.deletes))
+}
+
 /// The problems with the freezes of a source: a freeze names a source that does not exist, or names
 /// another source without being from the main source.
 pub(crate) fn problems(source: &str, manifests: &Manifests, now: Timestamp) -> Vec<Problem> {
@@ -212,16 +236,24 @@ pub fn record_hold(
 
 /// Marks the held commits of a source as superseded by a newer commit.
 pub(crate) fn displaced(view: &View, by: &CommitName) -> Result<Vec<Command>, ObjectError> {
-    let held = view
-        .commits_of(&by.source)
-        .filter(|(name, _, commit)| commit.status.state == CommitState::Held && name != by);
+    supersede(view, by, |status| status.state == CommitState::Held)
+}
+
+/// Marks some held commits of a source as superseded by a newer commit.
+pub(crate) fn supersede(
+    view: &View,
+    by: &CommitName,
+    is_selected: impl Fn(&CommitStatus) -> bool,
+) -> Result<Vec<Command>, ObjectError> {
+    let all = view.commits_of(&by.source);
     let mut commands = Vec::new();
-    for (name, _, commit) in held {
+    for (name, _, commit) in all.filter(|(name, _, one)| is_selected(&one.status) && name != by) {
         let mut commit = commit.clone();
+        let state = if commit.status.is_frozen() { "blocked by a freeze" } else { "waiting" };
         commit.status.state = CommitState::Superseded;
         commit.status.reason = "Superseded".to_owned();
-        commit.status.message =
-            format!("superseded by {} while blocked by a freeze", by.id.short());
+        commit.status.message = format!("superseded by {} while {state}", by.id.short());
+        commit.status.problems.clear();
         let put = Op::Put { object: Object::of(&commit)?, expect: Expect::Any, part: Part::Status };
         commands.push(Command::Write(vec![put]));
         commands.push(Command::Enqueue(OutboxItem::Note(name)));

@@ -1,8 +1,10 @@
 //! Decides which notifications about commits the receivers still need (docs/adr/0026-notices.md).
 
-use kinds::NoticeKind;
+use kinds::{GitSource, NoticeKind};
 use model::{CommitName, Timestamp};
-use state::{Command, Notice, OutboxItem, View};
+use state::{Command, MAIN_SOURCE, Notice, OutboxItem, View};
+
+use crate::units;
 
 /// Maximum number of pending notifications per receiver; beyond this, the oldest are dropped. Each
 /// commit generates a few.
@@ -18,13 +20,22 @@ pub struct NotificationReceiver {
     pub name: String,
     /// The format that the receiver understands.
     pub kind: NoticeKind,
+    /// The sources and units whose commits it gets. If empty: all of them, and for a Git host those
+    /// in the main source's repository.
+    pub sources: Vec<String>,
 }
 
 impl NotificationReceiver {
-    /// Whether the receiver is notified about a commit: a Git host that shows commit statuses only
-    /// has the main source's repository.
-    fn hears(&self, commit: &CommitName) -> bool {
-        commit.is_main() || matches!(self.kind, NoticeKind::Webhook | NoticeKind::Slack)
+    /// Whether the receiver is notified about a commit.
+    fn hears(&self, view: &View, commit: &CommitName) -> bool {
+        if !self.sources.is_empty() {
+            return self.sources.iter().any(|name| units::belongs(view, &commit.source, name));
+        }
+        let url =
+            |name: &str| view.get::<GitSource>("", name).map(|source| source.spec.repository());
+        matches!(self.kind, NoticeKind::Webhook | NoticeKind::Slack)
+            || commit.is_main()
+            || url(&commit.source).is_some_and(|own| Some(own) == url(MAIN_SOURCE))
     }
 }
 
@@ -47,7 +58,7 @@ pub fn notices(
         let waiting: Vec<u64> = view.due_notifications(&to.name).map(|(id, _)| id).collect();
         let surplus = (waiting.len() + notes.len()).saturating_sub(WAITING_MAX);
         commands.extend(waiting.into_iter().take(surplus).map(Command::Done));
-        let relevant = notes.iter().filter(|(_, commit)| to.hears(commit));
+        let relevant = notes.iter().filter(|(_, commit)| to.hears(view, commit));
         let all = relevant.filter_map(|note| of_commit(view, &to.name, note, now));
         commands.extend(all.map(|notice| Command::Enqueue(OutboxItem::Notice(notice))));
     }
@@ -82,7 +93,7 @@ fn of_commit(
 
 #[cfg(test)]
 mod tests {
-    use model::{CommitId, MAIN_SOURCE};
+    use model::CommitId;
 
     use crate::notices::*;
 
@@ -92,8 +103,8 @@ mod tests {
     fn git_hosts_are_notified_of_the_main_source_only_and_webhooks_of_all() {
         let id = CommitId::parse(&"a".repeat(40)).unwrap();
         let hears = |kind, source| {
-            let to = NotificationReceiver { name: "x".to_owned(), kind };
-            to.hears(&CommitName::new(source, &id))
+            let to = NotificationReceiver { name: "x".to_owned(), kind, sources: Vec::new() };
+            to.hears(state::State::default().view(), &CommitName::new(source, &id))
         };
         for host in [NoticeKind::Github, NoticeKind::Gitlab, NoticeKind::Gitea] {
             assert_eq!([hears(host, MAIN_SOURCE), hears(host, "team")], [true, false], "{host:?}");

@@ -19,7 +19,8 @@ const FIELD: &str = "spec.dependsOn";
 
 /// The reason why the tip of a source must wait; `None` when it need not.
 pub fn waits_for(view: &View, name: &str, tip: &CommitId) -> Option<String> {
-    let source = view.get::<GitSource>("", name)?;
+    // The dependencies of a unit are its `siblings`, and its commit records the wait.
+    let source = view.get::<GitSource>("", name).filter(|source| source.parent().is_none())?;
     let spec = &source.spec;
     let seen = source.status.admitted_commit.as_deref().filter(|_| spec.is_by_unit());
     let runs = view.head_of(name).map(|head| head.commit.as_str());
@@ -67,6 +68,11 @@ fn why_not_ready(view: &View, spec: &GitSourceSpec, name: &str, tip: &CommitId) 
         let why = units::why_not_ready(view, name, first).map(|(_, why)| why);
         return why.map(|why| format!("source {name}, which is not ready: {why}"));
     }
+    why_not_healthy(view, name, first)
+}
+
+/// The reason why a source or unit is not healthy at the latest commit that it has seen.
+pub(crate) fn why_not_healthy(view: &View, name: &str, first: &GitSource) -> Option<String> {
     let Some(head) = view.head_of(name) else {
         return Some(format!("source {name}, which has not applied a commit yet"));
     };
@@ -76,7 +82,7 @@ fn why_not_ready(view: &View, spec: &GitSourceSpec, name: &str, tip: &CommitId) 
     }
     let status = view.commit_of(name, &head.commit).map(|commit| commit.status.clone());
     let status = status.unwrap_or_default();
-    (status.state != CommitState::Healthy)
+    (status.state != CommitState::Healthy || status.has_earlier_faults())
         .then(|| format!("source {name}, which is not healthy: {}", status.message))
 }
 

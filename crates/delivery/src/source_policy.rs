@@ -288,7 +288,8 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     };
     let parent = view.get::<GitSource>("", &name).and_then(GitSource::parent).map(SmolStr::from);
     let parent = parent.or_else(|| version(&change.old));
-    let waits = |source: &GitSource| !source.spec.depends_on.is_empty();
+    let waits =
+        |source: &GitSource| !source.spec.depends_on.is_empty() && source.parent().is_none();
     guests(view)
         .filter(|(other, source)| {
             *other == name || parent.as_deref() == Some(*other) || waits(source)
@@ -339,7 +340,9 @@ fn write_status(view: &View, source: &mut GitSource, now: Timestamp) {
         return;
     };
     match state {
-        CommitState::Healthy => set_ready(source, "True", "Healthy", message.clone(), now),
+        CommitState::Healthy if reason != CommitStatus::OTHERS_NOT_READY => {
+            set_ready(source, "True", "Healthy", message.clone(), now)
+        }
         CommitState::Admitted => set_ready(source, "False", "Admitted", message.clone(), now),
         _ => set_ready(source, "False", reason, message.clone(), now),
     }
@@ -354,7 +357,7 @@ fn failed<'a>(view: &'a View, name: &str, source: &GitSource) -> Option<&'a Comm
     status.failure.is_some().then_some(status)
 }
 
-/// The status of a source's latest commit, if a freeze blocks it.
+/// The status of a source's latest commit, if a freeze blocks it or it waits for an input.
 fn held_tip<'a>(view: &'a View, name: &str, tip: &CommitId) -> Option<&'a CommitStatus> {
     let status = &view.commit_of(name, tip)?.status;
     (status.state == CommitState::Held).then_some(status)

@@ -19,8 +19,9 @@ use render::PruneOptions;
 use state::{Change, Command, Expect, Op, Part, View};
 
 use crate::{
-    candidate::Candidate, deletion, deletion::Consequences, failure::RETRY_TRAILER, freeze,
-    source_order, source_policy,
+    candidate::Candidate, deferred_deletion, deletion, deletion::Consequences,
+    failure::RETRY_TRAILER, freeze, siblings::Siblings, source_order, source_policy, unit_settings,
+    unit_settings::UnitSettings,
 };
 
 /// Maximum number of units of one source. Each unit is an object with commits of its own, and all
@@ -48,6 +49,8 @@ pub struct SourceDirectory {
     pub built: BTreeSet<String>,
     /// The paths that the kustomizations of the directory name.
     pub names: BTreeSet<String>,
+    /// The settings of its unit.
+    pub settings: UnitSettings,
 }
 
 /// The files and directories directly in the path of a source, in one commit.
@@ -95,6 +98,13 @@ impl Tip {
         used.map(|(name, _)| name.as_str()).filter(|name| !reached.contains(name)).collect()
     }
 
+    /// The problem of the settings of the unit with this spec.
+    pub fn settings_problem(&self, unit: &kinds::GitSourceSpec) -> Option<Problem> {
+        let folder = unit.path.rsplit('/').next().unwrap_or_default();
+        self.folders.get(folder).filter(|found| found.settings != UnitSettings::default())?;
+        unit_settings::dependencies(self, &self.units(), folder).err()
+    }
+
     /// Whether the commit message requests re-evaluation of rejected, held or failed commits.
     pub fn requests_revalidation(&self) -> bool {
         let asks = |key: &str| {
@@ -135,20 +145,24 @@ pub struct UnitPlan {
     pub commands: Vec<Command>,
     /// The problems of the tip outside its units.
     pub problems: Vec<Problem>,
-    /// Whether a unit must wait for the deletion of another unit with the same name.
-    pub again: bool,
 }
 
-/// Decides how a tip changes the units of a source.
-pub fn plan(view: &View, source: &str, tip: &Tip, now: Timestamp) -> Result<UnitPlan, ObjectError> {
+/// Decides how a tip, which was first seen at `seen_at`, changes the units of a source.
+pub fn plan(
+    view: &View,
+    source: &str,
+    tip: &Tip,
+    seen_at: Timestamp,
+    now: Timestamp,
+) -> Result<UnitPlan, ObjectError> {
     let mut planned = UnitPlan { problems: tip.problems.clone(), ..UnitPlan::default() };
     let Some(object) = view.object(&Key::of::<GitSource>("", source)) else { return Ok(planned) };
     let Some(parent) = object.view::<GitSource>() else { return Ok(planned) };
     planned.problems.extend(tip.beside.iter().map(|path| beside(source, path)));
     let mut wanted = BTreeSet::new();
     let folders = tip.units();
-    let has_disk_space = folders.len() <= UNITS_MAX;
-    if !has_disk_space {
+    let is_within_limit = folders.len() <= UNITS_MAX;
+    if !is_within_limit {
         let message = format!(
             "has {} unit directories, more than the limit of {UNITS_MAX}: no more units are created; split them \
              across several sources",
@@ -157,7 +171,7 @@ pub fn plan(view: &View, source: &str, tip: &Tip, now: Timestamp) -> Result<Unit
         planned.problems.push(problem(parent.spec.path.clone(), message));
     }
     let mut batch = Vec::new();
-    for folder in folders {
+    for &folder in &folders {
         let path = parent.spec.path_of(folder);
         let Some(name) = GitSource::unit_name(source, folder) else {
             planned.problems.push(problem(path, misnamed(source, folder)));
@@ -166,13 +180,22 @@ pub fn plan(view: &View, source: &str, tip: &Tip, now: Timestamp) -> Result<Unit
         let mut unit = GitSource::named(&name);
         unit.metadata.owner_references = Some(vec![controlled_by(object)]);
         unit.spec = parent.spec.of_unit(folder);
+        let dependencies = unit_settings::dependencies(tip, &folders, folder).unwrap_or_default();
+        unit.spec.depends_on = dependencies
+            .into_iter()
+            .filter_map(|other| GitSource::unit_name(source, other))
+            .collect();
         match view.object(&Key::of::<GitSource>("", &name)) {
-            None if has_disk_space => batch.push(put(&unit, Expect::Absent)?),
+            None if is_within_limit => batch.push(put(&unit, Expect::Absent)?),
             None => {}
             Some(live) if !is_unit_of(live, source) => {
                 planned.problems.push(problem(path, clash(view, live)));
             }
-            Some(live) if live.is_terminating() => planned.again = true,
+            // The directory is back before its objects were deleted: the new unit adopts them.
+            Some(live) if live.is_terminating() => {
+                planned.commands.push(Command::Write(vec![release(live)?]));
+                batch.push(put(&unit, Expect::Absent)?);
+            }
             Some(live) => batch.extend(followed(live, &unit)?),
         }
         wanted.insert(name);
@@ -200,7 +223,8 @@ pub fn plan(view: &View, source: &str, tip: &Tip, now: Timestamp) -> Result<Unit
                     crate::storage::deletion::marks(view, name, &tip.commit, pruned(view, name));
                 planned.commands.extend(marks);
             }
-            let ends: Result<Vec<_>, _> = gone.into_iter().map(end).collect();
+            let ends: Result<Vec<_>, _> =
+                gone.into_iter().map(|unit| end(unit, &tip.commit, seen_at)).collect();
             planned.commands.extend(ends?);
         }
         Err(found) => planned.problems.push(found),
@@ -275,12 +299,14 @@ fn followed(live: &Object, wanted: &GitSource) -> Result<Option<Op>, ObjectError
 
 /// Deletes a unit whose directory no longer exists. The finalizer keeps it, so that other units can
 /// take over its objects; the unit is no longer synced.
-fn end(live: &Object) -> Result<Command, ObjectError> {
+fn end(live: &Object, tip: &CommitId, seen_at: Timestamp) -> Result<Command, ObjectError> {
     let mut unit = live.view::<GitSource>().cloned().unwrap_or_default();
+    unit.status.observe(tip, seen_at);
+    let observed = Op::Put { object: Object::of(&unit)?, expect: Expect::Any, part: Part::Status };
     unit.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
     let (key, uid) = (live.key().clone(), live.uid().to_owned());
     let mark = put(&unit, Expect::At(live.revision()))?;
-    Ok(Command::Write(vec![mark, Op::Delete { key, uid, grace_seconds: None }]))
+    Ok(Command::Write(vec![mark, observed, Op::Delete { key, uid, grace_seconds: None }]))
 }
 
 /// Checks that the prune limits of the source allow the deletion of units with their objects.
@@ -324,27 +350,44 @@ fn pruned(view: &View, unit: &str) -> Vec<Key> {
     held.cloned().collect()
 }
 
-/// The commands that complete the deletion of a source's units, with the objects that they still
-/// own.
-pub fn finish(view: &View, source: &str) -> Result<Vec<Command>, ObjectError> {
-    let mut commands = Vec::new();
+/// The next command that deletes a removed unit of a source, or objects that it still owns. The
+/// unit stays while its objects may move to a sibling.
+pub fn finish(
+    view: &View,
+    source: &str,
+    siblings: &Siblings,
+) -> Result<Option<Command>, ObjectError> {
     for (object, unit) in owned(view, source).filter(|(object, _)| object.is_terminating()) {
-        let mut gone = match unit.spec.prune.disabled {
-            true => Vec::new(),
-            false => pruned(view, &object.key().name),
-        };
-        gone.retain(|key| view.object(key).is_some_and(|object| !object.is_terminating()));
+        let name = object.key().name.as_str();
+        let removed_at = unit.status.last_fetch_at.unwrap_or_default();
+        let deferred = Vec::from_iter(deferred_deletion::open(view, name));
+        let since = deferred_deletion::pending_since(view, name, removed_at);
+        let since = deferred.iter().map(|(_, at)| *at).fold(since, i64::min);
+        let mut keys = if unit.spec.prune.disabled { Vec::new() } else { pruned(view, name) };
+        keys.extend(deferred.iter().map(|(object, _)| object.key().clone()));
+        keys.retain(|key| view.object(key).is_some_and(|object| !object.is_terminating()));
+        if siblings.is_syncing(name)
+            || !keys.is_empty() && siblings.unrendered(name, since).is_some()
+        {
+            continue;
+        }
+        let (moving, mut gone): (Vec<_>, Vec<_>) =
+            keys.into_iter().partition(|key| siblings.declares(key));
+        // Deleting a namespace or a definition would delete the objects that move.
+        gone.retain(|key| moving.is_empty() || !key.namespace.is_empty());
         render::apply_order(&mut gone);
         let delete =
             |key: &Key| Op::Delete { key: key.clone(), uid: String::new(), grace_seconds: None };
-        let mut ops: Vec<Op> = gone.iter().rev().map(delete).collect();
-        // After the unit is deleted, its objects belong to no source, and are then deleted.
-        let last = ops.split_off(ops.len().saturating_sub(DELETES_MAX));
-        commands.extend(ops.chunks(DELETES_MAX).map(|ops| Command::Write(ops.to_vec())));
-        let let_go = release(object)?;
-        commands.push(Command::Write([let_go].into_iter().chain(last).collect()));
+        let mut ops: Vec<Op> = gone.iter().rev().take(DELETES_MAX).map(delete).collect();
+        if moving.is_empty() && gone.len() <= DELETES_MAX {
+            // After the unit is deleted, its objects belong to no source, and are then deleted.
+            ops.insert(0, release(object)?);
+        }
+        if !ops.is_empty() {
+            return Ok(Some(Command::Write(ops)));
+        }
     }
-    Ok(commands)
+    Ok(None)
 }
 
 /// Removes the finalizer from a unit.
@@ -352,26 +395,6 @@ fn release(object: &Object) -> Result<Op, ObjectError> {
     let mut unit = object.view::<GitSource>().cloned().unwrap_or_default();
     unit.metadata.finalizers = None;
     put(&unit, Expect::At(object.revision()))
-}
-
-/// The objects of a candidate that sibling units own. `None` if the candidate has another problem,
-/// or if the unit that owns such an object is not also being evaluated and so cannot release it.
-pub fn claims(
-    view: &View,
-    candidate: &Candidate,
-    looked_at: &BTreeSet<String>,
-) -> Option<BTreeSet<Key>> {
-    let claimed = candidate.wanted.iter().filter(|desired| view.claimed(desired).is_some());
-    let keys: BTreeSet<Key> = claimed.map(|desired| desired.object.key().clone()).collect();
-    let may_go =
-        |key: &Key| view.origin(key).is_some_and(|o| looked_at.contains(o.source.as_str()));
-    let only = keys.len() == candidate.problems.len() && keys.iter().all(may_go);
-    (only && !keys.is_empty()).then_some(keys)
-}
-
-/// Removes objects that other units take over from the candidate's deletions.
-pub fn hand_over(candidate: &mut Candidate, taken: &BTreeSet<Key>) {
-    candidate.left.extend(candidate.deletes.extract_if(.., |key| taken.contains(key)));
 }
 
 /// Whether the evaluation of a unit's commit needs no new record. This is the case when the commit
@@ -385,6 +408,10 @@ pub fn is_known(view: &View, candidate: &Candidate, maybe: bool) -> bool {
         status.judged.as_ref().and_then(|judged| CommitId::parse(judged.commit.as_deref()?));
     if !maybe || !source_policy::is_validated(name, unit) {
         return false;
+    }
+    let recorded = judged.as_ref().and_then(|judged| view.commit_of(name, judged));
+    if recorded.is_some_and(|one| one.status.is_frozen() && one.status.hold == candidate.held) {
+        return true;
     }
     if candidate.repeats.is_some() && candidate.repeats == judged {
         return true;
@@ -548,7 +575,8 @@ fn follow(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     match (by_unit, object.is_terminating()) {
         (Some(parent), false) => {
             let folder = key.name.strip_prefix(source).and_then(|rest| rest.strip_prefix('-'));
-            let spec = parent.spec.of_unit(folder.unwrap_or_default());
+            let mut spec = parent.spec.of_unit(folder.unwrap_or_default());
+            spec.depends_on.clone_from(&unit.spec.depends_on);
             if spec != unit.spec {
                 batch.update(object, &GitSource { spec, ..unit.clone() });
             }

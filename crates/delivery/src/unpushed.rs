@@ -78,8 +78,10 @@ pub struct PendingPush {
     pub base: CommitId,
     /// The latest commit to push.
     pub commit: CommitId,
-    /// The branch on which a rollback is proposed if the synced branch rejects it.
-    pub proposal: Option<String>,
+    /// The branch on which the commits are proposed if the synced branch rejects them.
+    pub proposal: String,
+    /// Whether the commits include an automatic rollback, whose branch is never moved.
+    pub has_revert: bool,
 }
 
 /// The push that is due for a source.
@@ -87,10 +89,16 @@ pub fn next_push(view: &View, source: &str) -> Option<PendingPush> {
     let unpushed = of(view, source).filter(|unpushed| !unpushed.rejected)?;
     let free = || unpushed.commits.iter().take_while(|commit| commit.held.is_none());
     let bad = free().filter_map(|commit| CommitId::parse(commit.reverts.as_deref()?)).last();
+    let commit = CommitId::parse(&free().last()?.id)?;
+    let proposal = match &bad {
+        Some(bad) => format!("mainstay/revert/{}", CommitName::new(source, bad)),
+        None => format!("mainstay/unpushed/{source}"),
+    };
     Some(PendingPush {
         base: CommitId::parse(&unpushed.base)?,
-        commit: CommitId::parse(&free().last()?.id)?,
-        proposal: bad.map(|bad| format!("mainstay/revert/{}", CommitName::new(source, &bad))),
+        commit,
+        proposal,
+        has_revert: bad.is_some(),
     })
 }
 
@@ -244,7 +252,8 @@ pub fn rebase(
         newest = repository.git.recommit(&id, &newest, &replayed.files)?;
         commits.push(UnpushedCommit { id: newest.to_string(), ..commit.clone() });
     }
-    if !commits.is_empty() {
+    // Commits that undo each other, such as a freeze and its end, need not wait for a merge.
+    if !commits.is_empty() && !repository.git.changed_files(tip, &newest)?.is_empty() {
         let all = UnpushedCommits { base: tip.to_string(), commits, ..UnpushedCommits::default() };
         rebase.commits = Some((newest, all));
     }

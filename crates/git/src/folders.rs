@@ -26,6 +26,12 @@ pub struct Listing {
     pub problems: Vec<Problem>,
 }
 
+impl std::fmt::Display for DirectoryId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
 impl Reader {
     /// Lists the direct children of a directory in a commit; `None` if the directory does not
     /// exist. Unusable paths are reported if `wanted` accepts them.

@@ -35,6 +35,18 @@ impl Mirror {
         self.replace(&repo, &branch, tip, root, Deadline::after(within))
     }
 
+    /// Moves one of mainstay's own branches to a commit, by force. Returns whether the remote let
+    /// it.
+    pub fn reset_branch(&self, branch: &str, id: &CommitId, within: Duration) -> Result<bool> {
+        let tip = self.branch(branch, within)?;
+        let branch = self.own_branch(branch)?;
+        let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
+        let tip = tip.map(|tip| Oid::from_str(tip.as_str())).transpose()?;
+        let new = Oid::from_str(id.as_str())?;
+        Ok(tip == Some(new)
+            || self.replace(&self.repository()?, &branch, tip, new, Deadline::after(within))?)
+    }
+
     /// If `branch` has more than `commits_max` commits, moves them to the branch `earlier`, and
     /// leaves one commit with the same files and trailers. Returns whether it did.
     ///

@@ -18,7 +18,9 @@ use crate::{
 /// What admission does when a webhook does not respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Webhooks {
-    /// It fails, and is retried.
+    /// The commit is recorded as waiting, and is retried.
+    Awaited,
+    /// It fails.
     Required,
     /// It continues: the commit that is rolled back may have broken the webhook.
     IfReachable,
@@ -55,6 +57,12 @@ impl SourceSync {
                         Err(Error::Webhook(problem)) if on_unreachable == Webhooks::IfReachable => {
                             commit_sync.candidate().warnings.push(problem);
                         }
+                        Err(Error::Webhook(problem))
+                            if on_unreachable == Webhooks::Awaited
+                                && !commit_sync.candidate().is_head(view) =>
+                        {
+                            commit_sync.candidate().wait_for(problem);
+                        }
                         objections => commit_sync.refuse(objections?),
                     }
                     if commit_sync.candidate().problems.is_empty() {
@@ -70,8 +78,9 @@ impl SourceSync {
                 }
             }
         }
-        let Candidate { held, problems, .. } = commit_sync.candidate();
+        let Candidate { held, problems, awaited, .. } = commit_sync.candidate();
         let (hold, problems) = (held.take(), problems.len());
+        let awaited = awaited.take().map(|problem| problem.to_string());
         let verdict = commit_sync.verdict().unwrap_or(Verdict::Refused);
         match verdict {
             Verdict::Admitted => {
@@ -80,7 +89,7 @@ impl SourceSync {
                 known.iter_mut().for_each(|known| known.admitted(&commit));
             }
             Verdict::Held => tracing::info!(
-                event = "commit held", source, %commit, ?hold,
+                event = "commit held", source, %commit, ?hold, ?awaited,
                 "the commit is on hold and is not applied yet"
             ),
             Verdict::Refused => tracing::info!(event = "commit refused", source, %commit, problems),

@@ -51,6 +51,9 @@ pub enum Error {
         /// What is wrong with it.
         cause: String,
     },
+    /// Nobody waits for the result anymore.
+    #[error("the request was canceled")]
+    Cancelled,
     /// The applied commit cannot be rendered again.
     #[error("{0}")]
     Back(String),
@@ -91,9 +94,9 @@ pub(crate) fn done(outcomes: Vec<Outcome>) -> Result<(), Error> {
 
 /// Syncs a commit, and retries immediately if the head moved in the meantime. That is not a failure
 /// of the source: an entry from the previous leader may have been applied late.
-pub(crate) async fn retry_if_head_moved<F>(import: impl Fn() -> F) -> Result<(), Error>
+pub(crate) async fn retry_if_head_moved<T, F>(import: impl Fn() -> F) -> Result<T, Error>
 where
-    F: Future<Output = Result<(), Error>>,
+    F: Future<Output = Result<T, Error>>,
 {
     let mut attempts = 1;
     loop {

@@ -85,6 +85,7 @@ impl SourceSync {
     pub(crate) async fn repack(&self) {
         // A commit that is being made is not known to State yet.
         let _lock = self.commit_lock.lock().await;
+        let Ok(_no_unit_commits) = self.unrecorded_commits.try_write() else { return };
         let view = self.store.view();
         let known = view.list::<Commit>(None).map(|(object, _)| &object.key().name);
         let keep = known.filter_map(|name| Some(CommitName::parse(name)?.id));

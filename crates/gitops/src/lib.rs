@@ -27,6 +27,7 @@
 //! Not here: what is due and what is allowed. `leader` and `delivery` decide that.
 
 mod apply;
+mod cancellation;
 mod clock;
 mod committing_accounts;
 mod drift;
@@ -51,13 +52,11 @@ mod vet;
 mod write_back;
 
 pub use self::render::sealed::Opener;
+pub use cancellation::cancel_on_drop;
 pub use error::Error;
 pub use fetch::{OWN_BRANCH, reference};
 pub use helm::Helm;
-pub use plan::{
-    branches::branches,
-    preview::{PlanMode, Previewer},
-};
+pub use plan::{branch_plans::Previewer, preview::PlanMode};
 pub use source::SourceSync;
 pub use sources::Sources;
 pub use stats::FetchStats;

@@ -11,6 +11,7 @@ use report::{
 };
 use serde_json::Value;
 use state::View;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     error::Error,
@@ -42,7 +43,7 @@ impl SourceSync {
         let permit = self.blame_permits.clone().acquire_owned().await;
         let read = move |repository: &mut SourceRepository| {
             // This thread holds the permit, because it keeps running if the client disconnects.
-            let _permit = permit;
+            let (_permit, cancellation) = (permit, repository.context.cancellation.clone());
             repository.with_edit_base(Some(&head), |base| {
                 // A follower has rendered nothing before.
                 cache
@@ -52,7 +53,7 @@ impl SourceSync {
                 let now = Rewritten::nothing(base.known.manifests().clone());
                 let mut report =
                     base.with_repository(&now, |files| locate(base, files, &now, &key))?;
-                blame(base, web.as_ref(), &mut report);
+                blame(base, web.as_ref(), &cancellation, &mut report);
                 Some(report)
             })
         };
@@ -101,9 +102,14 @@ fn locate(
 }
 
 /// Adds commits, links and files. A field from a remote base has none of them.
-fn blame(base: &EditBase<'_>, web: Option<&WebAddress>, report: &mut ManifestReport) {
+fn blame(
+    base: &EditBase<'_>,
+    web: Option<&WebAddress>,
+    cancellation: &CancellationToken,
+    report: &mut ManifestReport,
+) {
     let (head, mut blamed) = (base.known.commit(), BTreeMap::new());
-    for (pointer, field) in &mut report.fields {
+    for (pointer, field) in report.fields.iter_mut().take_while(|_| !cancellation.is_cancelled()) {
         let lines = blamed.entry(field.file.clone()).or_insert_with(|| {
             let bytes = base.reader.read_path(head, &field.file).ok()??;
             let text = String::from_utf8_lossy(&bytes).into_owned();

@@ -3,7 +3,10 @@
 use std::{sync::PoisonError, time::Duration};
 
 use controllers::{recall::PreviousCluster, survivors::Patience};
-use delivery::{admit::Candidate, rebuild, trailers, unpushed};
+use delivery::{
+    admit::Candidate, rebuild, source_order, source_policy, trailers, unpushed, waiting,
+};
+use kinds::{CommitState, GitSource};
 use leader::Tip;
 use model::{CommitId, Timestamp};
 use state::View;
@@ -37,6 +40,37 @@ impl SourceSync {
         self.sync_locked(self.fetch_time).await
     }
 
+    /// As [`sync`](Self::sync), and evaluates the latest commit again if it was rejected.
+    pub(crate) async fn sync_again(&self) -> Result<CommitId, Error> {
+        let refused = |tip: &CommitId| {
+            let view = self.store.view();
+            let source = view.get::<GitSource>("", &self.name);
+            view.commit_of(&self.name, tip).is_some_and(|c| c.status.state == CommitState::Refused)
+                || source.is_some_and(|s| s.status.refused_commit.as_deref() == Some(tip.as_str()))
+        };
+        let _lock = self.commit_lock.lock().await;
+        let tip = self.fetch().await?.tip;
+        let view = self.store.view();
+        if refused(&tip)
+            && source_policy::is_current(&view, &self.name, &self.spec)
+            && source_order::waits_for(&view, &self.name, &tip).is_none()
+        {
+            retry_if_head_moved(|| self.apply_commit(&tip)).await?;
+        } else {
+            self.sync_tip(&tip).await?;
+        }
+        Ok(tip)
+    }
+
+    /// Tries the latest commit again without a fetch, if it waits for an input.
+    pub(crate) async fn retry_waiting(&self) -> Result<(), Error> {
+        let _lock = self.commit_lock.lock().await;
+        match waiting::latest(&self.store.view(), &self.name) {
+            Some((tip, _)) => self.sync_tip(&tip).await,
+            None => Ok(()),
+        }
+    }
+
     /// Fetches, and applies the latest commit, unless it is already the head or was rejected. The
     /// caller holds the commit lock.
     pub(crate) async fn sync_locked(&self, within: Duration) -> Result<CommitId, Error> {
@@ -45,15 +79,19 @@ impl SourceSync {
     }
 
     async fn sync_fetched(&self, fetched: git::Fetched) -> Result<CommitId, Error> {
-        retry_if_head_moved(|| self.try_sync_fetched(&fetched)).await?;
+        tracing::debug!(event = "fetched", source = self.name, commit = %fetched.tip, relation = ?fetched.relation);
+        self.sync_tip(&fetched.tip).await?;
         Ok(fetched.tip)
     }
 
-    async fn try_sync_fetched(&self, fetched: &git::Fetched) -> Result<(), Error> {
-        self.confirm_pushed(&fetched.tip).await?;
-        let view = self.store.view();
-        let (source, relation) = (&self.name, fetched.relation);
-        match leader::tip(&view, source, &self.spec, &fetched.tip, clock::now()) {
+    async fn sync_tip(&self, tip: &CommitId) -> Result<(), Error> {
+        retry_if_head_moved(|| self.try_sync_tip(tip)).await
+    }
+
+    async fn try_sync_tip(&self, tip: &CommitId) -> Result<(), Error> {
+        self.confirm_pushed(tip).await?;
+        let (view, source) = (self.store.view(), &self.name);
+        match leader::tip(&view, source, &self.spec, tip, clock::now()) {
             Tip::Known => {}
             Tip::Waits(why) => tracing::info!(
                 event = "commit waits",
@@ -62,8 +100,8 @@ impl SourceSync {
                 "the sync of the latest commit is postponed"
             ),
             Tip::New => {
-                tracing::info!(event = "commit seen", source, commit = %fetched.tip, ?relation);
-                self.apply_commit(&fetched.tip).await?;
+                tracing::info!(event = "commit seen", source, commit = %tip);
+                self.apply_commit(tip).await?;
             }
         }
         Ok(())
@@ -74,11 +112,13 @@ impl SourceSync {
     pub(crate) async fn apply_commit(&self, tip: &CommitId) -> Result<(), Error> {
         let seen_at = clock::now();
         self.confirm_pushed(tip).await?;
-        let RebaseOutcome::TipAlone(dropped) = self.rebase(tip).await? else { return Ok(()) };
+        let RebaseOutcome::TipAlone(rest) = self.rebase(tip, |_, _| {}).await? else {
+            return Ok(());
+        };
         let before = self.recall_previous_cluster().await?;
         let view = self.store.view();
-        let mut candidate = self.build_candidate(tip, &view, seen_at, ReadPurpose::Changed).await?;
-        candidate.dropped = dropped;
+        let mut candidate = self.build_candidate(tip, &view, seen_at, ReadPurpose::Tip).await?;
+        self.apply_unrebased(&view, rest, &mut candidate).await?;
         if let Some((before, config)) = before.as_ref().zip(view.config()) {
             before.give(&mut candidate.wanted, config);
             candidate.previously_healthy = before.healthy_heads();
@@ -86,7 +126,7 @@ impl SourceSync {
         let candidate = self.continue_previous(&view, candidate).await?;
         let patience = Patience::new(clock::now(), self.return_seconds);
         let first = before.unwrap_or_default().await_nodes(&self.store.view(), patience);
-        self.apply_candidate(&view, candidate, first, Webhooks::Required).await.map(drop)
+        self.apply_candidate(&view, candidate, first, Webhooks::Awaited).await.map(drop)
     }
 
     /// Before the cluster's first commit: reads what a previous cluster has left on the status
@@ -169,17 +209,22 @@ impl SourceSync {
         self.in_repository(view, verify).await?
     }
 
-    /// Step 3: turns the files into objects. A new commit waits for a repository that is down.
+    /// Step 3: turns the files into objects. A repository that is down is an error, unless the
+    /// commit can be recorded as waiting for it.
     async fn render(
         &self,
         commit: &CommitId,
         context: &RenderContext,
         purpose: &ReadPurpose,
     ) -> Result<RenderedCommit, Error> {
+        let is_head = context.view.head_of(&self.name).is_some_and(|head| head.commit == *commit);
+        let may_wait = *purpose == ReadPurpose::Tip && !is_head;
         let commit = commit.clone();
         let rendered = self.in_context(context.clone(), move |r| r.render(&commit)).await??;
         match rendered.waits() {
-            Some(problem) if !purpose.is_preview() && *purpose != ReadPurpose::Again => {
+            Some(problem)
+                if !may_wait && !purpose.is_preview() && *purpose != ReadPurpose::Again =>
+            {
                 Err(Error::Base(problem.clone()))
             }
             _ => Ok(rendered),

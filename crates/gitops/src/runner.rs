@@ -1,9 +1,10 @@
 //! The loops of one source, which do the work that [`SourcePoller`], [`Repairer`] and [`Pusher`]
 //! find due.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use delivery::{unpushed, unpushed::PendingPush};
+use delivery::{unpushed, unpushed::PendingPush, waiting};
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use kinds::GitSource;
 use leader::{PollWork, Pusher, RepairWork, Repairer, SourcePoller};
 use model::{CommitId, CommitName};
@@ -13,10 +14,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{error::Error, source::SourceSync, units::UnitSync};
 use crate::{clock, fetch::moved, write_back::unpushed::AfterPush};
-
-/// Maximum time until a commit that waits for a webhook is tried again. The back-off protects a Git
-/// host, and would keep the commit waiting for minutes after the webhook's pod has started.
-const WEBHOOK_RETRY_MAX: Duration = Duration::from_secs(10);
 
 /// Runs the loops of a source, which is synced as a whole or by unit.
 #[derive(Clone)]
@@ -41,7 +38,7 @@ impl SourceRunner {
     }
 
     /// The sync handle of the source itself, with its mirror.
-    pub(crate) fn top(&self) -> &SourceSync {
+    pub(crate) fn top(&self) -> &Arc<SourceSync> {
         match self {
             Self::Whole(importer) => importer,
             Self::Units(units) => units.top(),
@@ -50,7 +47,22 @@ impl SourceRunner {
 
     /// Does what is due for the source whenever this server leads, until `stop`.
     pub(crate) async fn run(&self, stop: CancellationToken) {
-        tokio::join!(self.sync_loop(&stop), self.repair_loop(&stop), self.push_loop(&stop));
+        let units = async {
+            if let Self::Units(units) = self {
+                units.run(&stop).await;
+            }
+        };
+        tokio::join!(self.sync_loop(&stop), units, self.repair_loop(&stop), self.push_loop(&stop));
+    }
+
+    /// Fetches now, and evaluates a rejected or waiting commit of the source, or of its unit with
+    /// this name, again. A failed fetch is in the status of the source.
+    pub(crate) async fn sync_again(&self, name: &str) {
+        let result = match self {
+            Self::Whole(sync) => sync.sync_again().await,
+            Self::Units(units) => units.sync_again(name).await,
+        };
+        self.top().report_status(result).await;
     }
 
     async fn sync_loop(&self, stop: &CancellationToken) {
@@ -113,31 +125,36 @@ impl SourceRunner {
     async fn push_loop(&self, stop: &CancellationToken) {
         let top = self.top();
         let (mut views, mut roles) = (top.store.views(), top.store.roles());
-        let mut pusher = Pusher::new(&top.name);
+        let (mut pusher, mut running) = (Pusher::new(&top.name), FuturesUnordered::new());
         while !stop.is_cancelled() {
             let view = views.borrow_and_update().clone();
             let mut wake_at = None;
             if !self.leads() {
                 pusher = Pusher::new(&top.name);
             } else if let Some((name, push)) = pusher.next(&view, clock::now()) {
-                if let Err(error) = self.push_once(&name, &push).await {
-                    tracing::warn!(
-                        event = "push not recorded", source = name, %error,
-                        "cannot record the result of a Git push; will retry"
-                    );
-                }
-                pusher.tried(&name, &push, clock::now());
+                pusher.started(&name);
+                running.push(async move {
+                    if let Err(error) = self.push_once(&name, &push).await {
+                        tracing::warn!(
+                            event = "push not recorded", source = name, %error,
+                            "cannot record the result of a Git push; will retry"
+                        );
+                    }
+                    (name, push)
+                });
                 continue;
             } else {
                 wake_at = pusher.wake_at(&view, clock::now());
             }
             tokio::select! {
-                () = stop.cancelled() => return,
-                changed = views.changed() => if changed.is_err() { return },
-                changed = roles.changed() => if changed.is_err() { return },
+                () = stop.cancelled() => break,
+                changed = views.changed() => if changed.is_err() { break },
+                changed = roles.changed() => if changed.is_err() { break },
+                Some((name, push)) = running.next() => pusher.tried(&name, &push, clock::now()),
                 () = clock::wait_until(wake_at) => {}
             }
         }
+        running.count().await;
     }
 
     /// Tries one push, and records the reason if the commit stays unpushed.
@@ -171,48 +188,62 @@ impl SourceRunner {
                 "cannot re-encrypt Helm release records; will retry at the next sync"
             );
         }
-        let result = match (self, work) {
-            (Self::Units(units), PollWork::Resync) => {
-                return poller.synced(units.resync().await, clock::now());
-            }
-            (Self::Units(units), PollWork::Fetch) => units.sync().await,
-            (Self::Whole(importer), _) => importer.sync().await,
+        let is_waiting = waiting::latest(&self.top().store.view(), &self.top().name).is_some();
+        let retried = match (self, work) {
+            (Self::Units(units), PollWork::Resync) => units.resync().await,
+            (Self::Whole(sync), PollWork::Resync) if is_waiting => sync.retry_waiting().await,
+            _ => return self.fetch(poller).await,
         };
-        let awaits_webhook = matches!(result, Err(Error::Webhook(_)));
-        let longest = if awaits_webhook { WEBHOOK_RETRY_MAX } else { Duration::MAX };
+        if let Err(error) = &retried {
+            tracing::warn!(
+                event = "commit not retried", source = self.top().name, %error,
+                "cannot sync the latest commit of the Git source; will retry"
+            );
+        }
+        poller.synced(retried.is_ok(), clock::now());
+    }
+
+    async fn fetch(&self, poller: &mut SourcePoller) {
+        let result = match self {
+            Self::Units(units) => units.fetch().await.map(|tip| tip.id),
+            Self::Whole(sync) => sync.sync().await,
+        };
         let is_done = self.top().report_status(result).await;
-        poller.fetched(is_done, clock::now(), |failures| {
-            self.top().poll_delay(failures).min(longest)
-        });
+        poller.fetched(is_done, clock::now(), |failures| self.top().poll_delay(failures));
     }
 
     /// Keeps the source at its applied commit, even while a fetch waits for the remote.
     async fn repair_loop(&self, stop: &CancellationToken) {
         let top = self.top();
         let (mut views, mut roles) = (top.store.views(), top.store.roles());
-        let mut repairer = Repairer::new(&top.name);
+        let (mut repairer, mut running) = (Repairer::new(&top.name), FuturesUnordered::new());
         while !stop.is_cancelled() {
             let view = views.borrow_and_update().clone();
             let mut wake_at = None;
             if !self.leads() {
                 repairer = Repairer::new(&top.name);
             } else if let Some((name, work)) = repairer.next(&view, clock::now()) {
-                if let Some(importer) = self.importer(&name)
-                    && let Some(bad) = repair(&importer, work).await
-                {
-                    repairer.postpone(&bad, clock::now());
-                }
+                repairer.started(&name);
+                running.push(async move {
+                    let Some(sync) = self.importer(&name) else { return (name, None) };
+                    (name, repair(&sync, work).await)
+                });
                 continue;
             } else {
                 wake_at = repairer.wake_at(&view, clock::now());
             }
             tokio::select! {
-                () = stop.cancelled() => return,
-                changed = views.changed() => if changed.is_err() { return },
-                changed = roles.changed() => if changed.is_err() { return },
+                () = stop.cancelled() => break,
+                changed = views.changed() => if changed.is_err() { break },
+                changed = roles.changed() => if changed.is_err() { break },
+                Some((name, postponed)) = running.next() => {
+                    repairer.finished(&name);
+                    postponed.iter().for_each(|bad| repairer.postpone(bad, clock::now()));
+                }
                 () = clock::wait_until(wake_at) => {}
             }
         }
+        running.count().await;
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
     stats::{DriftStats, FetchStats},
     store::Store,
     verify::SharedSignature,
-    write_back::commit::queue::Queue,
+    write_back::{commit::queue::Queue, proposal::PushHistory},
 };
 
 /// Seconds for one fetch from the remote, from connecting to the last byte, by default.
@@ -58,6 +58,10 @@ pub struct SourceSync {
     /// The lock for making, reading and proposing a new commit. Without it, the entries of two
     /// commits could alternate in the Raft log, and State would reject both.
     pub(crate) commit_lock: tokio::sync::Mutex<()>,
+    /// Held for reading while a unit has a commit in the shared mirror that State does not know,
+    /// and that a repack would remove.
+    pub(crate) unrecorded_commits: Arc<tokio::sync::RwLock<()>>,
+    pub(crate) pushes: PushHistory,
     /// The numbers of restored objects.
     pub(crate) drift: Arc<DriftStats>,
     /// The writes that wait for their turn.
@@ -97,6 +101,8 @@ impl SourceSync {
             blame_permits: Arc::new(tokio::sync::Semaphore::new(BLAMES_MAX)),
             nudge,
             commit_lock,
+            unrecorded_commits: Arc::default(),
+            pushes: PushHistory::default(),
             drift,
             writes,
             stats,
@@ -123,6 +129,7 @@ impl SourceSync {
             keyring: self.keyring.clone(),
             charts: self.charts.clone(),
             blame_permits: self.blame_permits.clone(),
+            unrecorded_commits: self.unrecorded_commits.clone(),
             ..unit
         }
     }

@@ -8,20 +8,26 @@ use std::{
 };
 
 use apiserver::{
-    CommitFailure, Draft, Failure, Peer, RollbackRequest, WriteRequest, cli_routes::RollbackReport,
+    CommitFailure, Draft, Failure, RollbackRequest, WriteRequest, cli_routes::RollbackReport,
 };
-use delivery::{admit::update_source_status, source_policy};
+use delivery::{admit::update_source_status, destination, source_policy};
 use git::{Auth, Mirror, PrivateKey, Reference, Remote};
 use helm::Helm;
 use k8s_openapi::api::core::v1::Secret;
 use kinds::{GitReference, GitSource, GitSourceSpec};
-use model::{CommitId, CommitName, Key, MAIN_SOURCE, text};
+use model::{CommitId, Key, MAIN_SOURCE, text};
 use state::View;
-use tokio::task::{Id, JoinError, JoinSet};
+use tokio::{
+    sync::Notify,
+    task::{Id, JoinError, JoinSet},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{runner::SourceRunner, source::SourceSync};
-use crate::{clock, fetch::reference, render::sealed::Opener, store::Store, verify::trusted_keys};
+use crate::{
+    cancellation::cancel_on_drop, clock, fetch::reference, plan::branch_plans::Previewer,
+    render::sealed::Opener, store::Store, verify::trusted_keys,
+};
 
 /// The directory with the mirrors of these sources, in the directory of the server.
 const FOLDER: &str = "sources";
@@ -46,6 +52,8 @@ struct FollowedSource {
     wanted: SourceInput,
     /// The sync handle, or the reason why the source cannot be synced.
     importer: Result<SourceRunner, String>,
+    /// Wakes the loop that plans branches.
+    branches: Arc<Notify>,
     stop: CancellationToken,
     /// The running task. The next one starts only after it has exited, so that no further commit is
     /// accepted under the old policy.
@@ -68,9 +76,10 @@ impl Sources {
 
     /// Wakes the sync tasks of all sources.
     pub fn nudge(&self) {
-        let followed = self.lock();
-        let importers = followed.values().filter_map(|one| one.importer.as_ref().ok());
-        importers.for_each(|importer| importer.top().nudge().notify_one());
+        for one in self.lock().values() {
+            one.importer.iter().for_each(|runner| runner.top().nudge().notify_one());
+            one.branches.notify_one();
+        }
     }
 
     /// The loops of a synced source, or of the source of a unit.
@@ -78,11 +87,6 @@ impl Sources {
         let view = self.store.view();
         let whole = view.get::<GitSource>("", name).and_then(GitSource::parent);
         self.lock().get(whole.unwrap_or(name))?.importer.clone().ok()
-    }
-
-    /// The mirror of a synced source.
-    pub fn mirror(&self, name: &str) -> Option<Arc<Mirror>> {
-        Some(self.runner(name)?.top().mirror.clone())
     }
 
     /// Previews or performs the rollback of the source that a request names, or else of `main`.
@@ -98,7 +102,8 @@ impl Sources {
         self.writable(&name)?.1.rollback(request).await
     }
 
-    /// Commits a write in the source that manages its object, or else in `main`. Leader only.
+    /// Commits a write in the source that manages its object; a new object in that of its
+    /// namespace, or else in `main`. Leader only.
     pub async fn commit(
         &self,
         main: &SourceSync,
@@ -107,9 +112,16 @@ impl Sources {
         let Some(name) = self.other_source_of(&request.key) else {
             return main.commit(request).await;
         };
-        match self.writable(&name)? {
-            (SourceRunner::Whole(_), sync) => sync.commit(request).await,
-            (SourceRunner::Units(units), unit) => units.commit(&unit, request).await,
+        let result = match self.writable(&name)? {
+            (SourceRunner::Whole(_), sync) => sync.commit(request.clone()).await,
+            (SourceRunner::Units(units), unit) => units.commit(&unit, request.clone()).await,
+        };
+        match result {
+            // Only the push shows that the source of the namespace is read-only.
+            Err(CommitFailure::Forbidden(_)) if self.other_source_of(&request.key).is_none() => {
+                main.commit(request).await
+            }
+            result => result,
         }
     }
 
@@ -120,9 +132,47 @@ impl Sources {
         request: WriteRequest,
     ) -> Result<Draft, CommitFailure> {
         match self.other_source_of(&request.key) {
-            Some(name) => self.writable(&name)?.1.draft(request).await,
-            None => main.draft(request).await,
+            Some(name) => cancel_on_drop(self.writable(&name)?.1.draft(request)).await,
+            None => cancel_on_drop(main.draft(request)).await,
         }
+    }
+
+    /// Fetches a source now, and evaluates its latest commit again if that is rejected or waiting.
+    /// Leader only.
+    pub async fn sync_again(
+        &self,
+        main: &Arc<SourceSync>,
+        name: &str,
+    ) -> Result<(), CommitFailure> {
+        let runner = match name {
+            MAIN_SOURCE => SourceRunner::Whole(main.clone()),
+            name => self.active(name)?,
+        };
+        runner.sync_again(name).await;
+        Ok(())
+    }
+
+    /// The sync handle that has the repository of a source or unit, including `main`.
+    pub fn repository_of(
+        &self,
+        main: &Arc<SourceSync>,
+        name: &str,
+    ) -> Result<Arc<SourceSync>, Failure> {
+        if name == MAIN_SOURCE {
+            return Ok(main.clone());
+        }
+        let runner = self.runner(name).ok_or_else(|| Failure::unavailable(not_synced(name)))?;
+        Ok(runner.top().clone())
+    }
+
+    /// The sync handle that plans the commits of a source, with or without units, or of one unit.
+    pub fn planner_of(
+        &self,
+        main: &Arc<SourceSync>,
+        name: &str,
+    ) -> Result<Arc<SourceSync>, Failure> {
+        let top = self.repository_of(main, name)?;
+        if top.name == name { Ok(top) } else { self.sync_of(main, name) }
     }
 
     /// The sync handle of a source or unit, including `main`.
@@ -135,32 +185,36 @@ impl Sources {
     }
 
     fn other_source_of(&self, key: &Key) -> Option<String> {
-        let source = self.store.view().origin(key)?.source.to_string();
+        let view = self.store.view();
+        let is_read_only = |name: &str| {
+            let sync = self.runner(name).and_then(|runner| runner.importer(name));
+            sync.is_some_and(|sync| sync.pushes.is_read_only())
+        };
+        let source = match view.origin(key) {
+            Some(origin) => origin.source.as_str(),
+            None => {
+                Some(destination::of_new_object(&view, key)).filter(|name| !is_read_only(name))?
+            }
+        };
         // A freeze for the cluster must never end up in a source that can freeze only itself.
-        (source != MAIN_SOURCE && !key.is::<kinds::Freeze>()).then_some(source)
+        (source != MAIN_SOURCE && !key.is::<kinds::Freeze>()).then(|| source.to_owned())
     }
 
-    /// The loops and the sync handle of a source or unit that accepts commits now.
-    fn writable(&self, name: &str) -> Result<(SourceRunner, Arc<SourceSync>), CommitFailure> {
+    /// The loops of a source, or of the source of a unit, unless it is suspended.
+    fn active(&self, name: &str) -> Result<SourceRunner, CommitFailure> {
         let runner = self.runner(name).ok_or_else(|| CommitFailure::not_now(not_synced(name)))?;
-        let sync = unit_or_whole(&runner, name).map_err(CommitFailure::Forbidden)?;
         if runner.top().spec.suspend {
             let why = format!("source {name} is suspended: resume it first");
             return Err(CommitFailure::Forbidden(why));
         }
-        Ok((runner, sync))
+        Ok(runner)
     }
 
-    /// Approves the latest commit of a source or unit.
-    pub async fn approve(
-        &self,
-        commit: CommitName,
-        reason: String,
-        who: Peer,
-    ) -> Result<CommitId, Failure> {
-        let runner = self.runner(&commit.source);
-        let runner = runner.ok_or_else(|| Failure::unavailable(not_synced(&commit.source)))?;
-        runner.top().approve(commit, reason, who).await
+    /// The loops and the sync handle of a source or unit that accepts commits now.
+    fn writable(&self, name: &str) -> Result<(SourceRunner, Arc<SourceSync>), CommitFailure> {
+        let runner = self.active(name)?;
+        let sync = unit_or_whole(&runner, name).map_err(CommitFailure::Forbidden)?;
+        Ok((runner, sync))
     }
 
     /// Syncs all sources of State until `stop`.
@@ -214,10 +268,10 @@ impl Sources {
         running: &mut JoinSet<()>,
     ) {
         let importer = self.importer(name, &wanted).await.map(SourceRunner::new);
+        let branches = Arc::<Notify>::default();
         let task = match importer.clone() {
-            Ok(importer) => {
-                let stop = stop.clone();
-                Some(running.spawn(async move { importer.run(stop).await }).id())
+            Ok(runner) => {
+                Some(running.spawn(run_source(runner, branches.clone(), stop.clone())).id())
             }
             Err(why) => {
                 tracing::warn!(
@@ -229,7 +283,7 @@ impl Sources {
                 None
             }
         };
-        let one = FollowedSource { wanted, importer, stop, task };
+        let one = FollowedSource { wanted, importer, branches, stop, task };
         self.lock().insert(name.to_owned(), one);
     }
 
@@ -375,6 +429,20 @@ impl Sources {
             tracing::warn!(event = "source status not written", source = name, %error);
         }
     }
+}
+
+/// Syncs a source, and writes the notes on its commits and branches.
+async fn run_source(runner: SourceRunner, branches: Arc<Notify>, stop: CancellationToken) {
+    let top = runner.top();
+    let notes = async {
+        if !top.spec.suspend {
+            tokio::join!(
+                top.push_notes(&stop),
+                Previewer::new(top.clone()).run(branches, stop.clone())
+            );
+        }
+    };
+    tokio::join!(runner.run(stop.clone()), notes);
 }
 
 /// The sync handle of a unit, or of a source that is synced as a whole.

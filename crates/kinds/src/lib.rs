@@ -105,8 +105,8 @@ pub use mainstay_io::{
     health_check::{HealthCheckExpr, HealthVerdict},
     helm,
     order::{
-        Apply, FORCE, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault, is_forced,
-        order, order_faults,
+        Apply, FORCE, HAND_OVER_TO, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault,
+        is_forced, order, order_faults,
     },
     replication,
     unit::{Atomic, GitSourceUnits},

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use delivery::{admit, admit::Candidate, freeze};
+use delivery::{admit, admit::Candidate, freeze, waiting};
 use model::{ObjectError, Problem, Timestamp};
 use state::{Command, Outcome, Refusal, View};
 
@@ -25,7 +25,7 @@ pub enum CommitSyncWork {
 pub enum Verdict {
     /// The commit is the head of its source.
     Admitted,
-    /// A freeze blocks the commit.
+    /// A freeze blocks the commit, or it waits for an input.
     Held,
     /// The commit has problems, and its source stays on the previously applied commit.
     Refused,
@@ -87,6 +87,9 @@ impl CommitSync {
                 let all = self.first.drain(..).chain(commands);
                 self.entries = all.map(|command| vec![command]).collect();
                 self.step = Step::Apply;
+            } else if let Some(record) = waiting::record_wait(view, candidate)? {
+                self.entries = (!record.is_empty()).then_some(record).into_iter().collect();
+                self.step = Step::End(Verdict::Held);
             } else {
                 let problems = candidate.problems.clone();
                 let record = admit::refuse(view, candidate, problems, now)?;

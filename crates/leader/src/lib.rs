@@ -13,6 +13,7 @@ mod commit_sync;
 mod contacts;
 mod drive;
 mod entries;
+mod notes;
 mod notify;
 mod oversized;
 mod pause;
@@ -26,6 +27,7 @@ mod retry;
 mod session;
 #[cfg(test)]
 mod tests;
+mod unit_scheduler;
 mod units;
 mod write;
 
@@ -34,6 +36,7 @@ pub use commit_sync::{CommitSync, CommitSyncWork, Verdict, problems_of};
 pub use contacts::may_give_leases;
 pub use drive::{Driver, DriverConfig, PlanRejection, ServerFacts};
 pub use entries::{entries, fit_in_entry, split_report};
+pub use notes::{NoteWriter, notes_suffix};
 pub use notify::{NotificationTask, Notifier};
 pub use poll::{PollWork, SourcePoller, Tip, poll_after, tip};
 pub use previous_cluster::{recall, resumed};
@@ -43,5 +46,8 @@ pub use publish::{
 pub use push::Pusher;
 pub use repair::{RepairWork, Repairer};
 pub use session::{Reply, Session, SessionWork, greeting, replaced_pods, reply, welcome};
-pub use units::{DueUnit, UnitFiles, UnitsRound, UnitsWork, concerns};
-pub use write::{PushEnd, WriteKind, WriteWork, Writer, is_unreachable, unit_obstacle};
+pub use unit_scheduler::{SyncCause, UnitOutcome, UnitScheduler, UnitWork};
+pub use units::{SyncNeed, UnitFiles, concerns, sync_need};
+pub use write::{
+    PushEnd, WriteKind, WriteWork, Writer, is_unreachable, not_applied, unit_obstacle,
+};

@@ -1,6 +1,6 @@
 //! Spans of time to wait, on a clock that may be set back.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 use model::Timestamp;
 
@@ -15,6 +15,11 @@ pub(crate) struct Pause {
 impl Pause {
     pub(crate) fn new(since: Timestamp, length: Duration) -> Self {
         Self { since, length }
+    }
+
+    /// The same pause with a length in `range`.
+    pub(crate) fn within(self, range: &RangeInclusive<Duration>) -> Self {
+        Self { length: self.length.clamp(*range.start(), *range.end()), ..self }
     }
 
     /// The end; now, when the clock was set back.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use delivery::{admit::is_news, freeze, source_order, source_policy, units};
+use delivery::{admit::is_news, freeze, source_order, source_policy, waiting};
 use kinds::{GitSource, GitSourceSpec};
-use model::{CommitId, Object, Timestamp};
+use model::{CommitId, Timestamp};
 use state::View;
 
 use super::pause::Pause;
@@ -18,7 +18,7 @@ const POLL_JITTER_SHARE: f64 = 0.2;
 
 /// Minimum time between two syncs triggered by State. It doubles while the trigger persists: one
 /// that a sync does not resolve must not keep the leader busy.
-const REASON_EVERY: Duration = Duration::from_millis(100);
+pub(crate) const REASON_EVERY: Duration = Duration::from_millis(100);
 
 /// The wait before the next fetch.
 ///
@@ -42,7 +42,8 @@ pub enum PollWork {
 }
 
 /// Decides when a source is synced: immediately after a hint, otherwise periodically, and when a
-/// commit no longer has to wait for a freeze or for other sources.
+/// commit no longer has to wait for a freeze or for other sources. A commit that lacks an input is
+/// retried without a fetch.
 #[derive(Clone, Debug)]
 pub struct SourcePoller {
     source: String,
@@ -72,40 +73,37 @@ impl SourcePoller {
         if !has_reason {
             self.repeats = 0;
         }
-        (has_reason && is_over(self.brief, now)).then_some(PollWork::Resync)
+        (has_reason && is_over(self.retry_pause(view), now)).then_some(PollWork::Resync)
     }
 
-    /// Whether a waiting commit no longer has to wait, or a unit's spec has changed since it was
-    /// synced.
+    /// Whether the latest commit waits for an input, or no longer has to wait for anything else.
     fn has_reason(&self, view: &View, now: Timestamp) -> bool {
-        let is_due = |name: &str| {
-            let status = view.get::<GitSource>("", name).map(|source| &source.status);
-            let tip = status.and_then(|s| CommitId::parse(s.observed_commit.as_deref()?));
-            // A commit that a freeze still blocks does not trigger a sync.
-            tip.is_some_and(|tip| is_news(view, name, &tip, now))
-                && source_order::is_due(view, name, now)
-        };
-        let is_changed = |name: &str, unit: &GitSource| !source_policy::is_validated(name, unit);
-        let of_unit = |(object, unit): (&Object, &GitSource)| {
-            let name = object.key().name.as_str();
-            is_due(name) || is_changed(name, unit)
-        };
-        self.failures == 0 && (is_due(&self.source) || units::of(view, &self.source).any(of_unit))
+        let status = view.get::<GitSource>("", &self.source).map(|source| &source.status);
+        let tip = status.and_then(|s| CommitId::parse(s.observed_commit.as_deref()?));
+        // A commit that a freeze still blocks does not trigger a sync.
+        self.failures == 0
+            && tip.is_some_and(|tip| is_news(view, &self.source, &tip, now))
+            && source_order::is_due(view, &self.source, now)
+    }
+
+    fn retry_pause(&self, view: &View) -> Option<Pause> {
+        let delay =
+            waiting::latest(view, &self.source).map(|(_, status)| waiting::retry_delay(status));
+        self.brief.map(|pause| delay.map_or(pause, |delay| pause.within(&delay)))
     }
 
     /// When to request the next task if State does not change first. It is later than `now` once
     /// [`next`](Self::next) has no task.
     pub fn wake_at(&self, view: &View, now: Timestamp) -> Timestamp {
         let end = |pause: Option<Pause>| pause.map_or(now, |pause| pause.end(now));
-        let reason = self.has_reason(view, now).then(|| end(self.brief));
-        let units = units::of(view, &self.source).map(|(unit, _)| unit.key().name.as_str());
-        let thaws = units.chain([self.source.as_str()]).filter_map(|n| freeze::wake_at(view, n));
-        thaws.filter(|at| *at > now).chain(reason).fold(end(self.pause), Timestamp::min)
+        let reason = self.has_reason(view, now).then(|| end(self.retry_pause(view)));
+        let thaw = freeze::wake_at(view, &self.source).filter(|at| *at > now);
+        thaw.into_iter().chain(reason).fold(end(self.pause), Timestamp::min)
     }
 
     /// Makes a sync due: the remote may have something new.
     pub fn hint(&mut self) {
-        self.pause = None;
+        (self.pause, self.repeats) = (None, 0);
     }
 
     /// Notes how a sync ended. The next one is due after `pause`.

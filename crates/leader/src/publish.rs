@@ -230,7 +230,7 @@ impl Publisher {
             Step::Notes(view) => {
                 let done: Vec<Command> =
                     view.due_notes().map(|(id, _)| Command::Done(id)).collect();
-                // The repositories of other sources get no notes: mainstay does not write to them.
+                // Every other source has its own `NoteWriter`.
                 let commits = view.due_notes().filter(|(_, name)| name.is_main());
                 let text =
                     |(_, name): (u64, &CommitName)| (name.id.clone(), report::note(view, &name.id));

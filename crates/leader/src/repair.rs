@@ -36,18 +36,36 @@ pub struct Repairer {
     stuck: BTreeMap<CommitName, Pause>,
     /// The last restore of each object.
     restored: BTreeMap<Key, Pause>,
+    /// The source or the units with a task under way.
+    running: BTreeSet<String>,
 }
 
 impl Repairer {
     /// For the source with this name, and for its units.
     pub fn new(source: &str) -> Self {
-        Self { source: source.to_owned(), stuck: BTreeMap::new(), restored: BTreeMap::new() }
+        Self {
+            source: source.to_owned(),
+            stuck: BTreeMap::new(),
+            restored: BTreeMap::new(),
+            running: BTreeSet::new(),
+        }
     }
 
     /// The source and its units.
     fn names<'a>(&'a self, view: &'a View) -> impl Iterator<Item = &'a str> {
         let units = units::of(view, &self.source).map(|(unit, _)| unit.key().name.as_str());
-        units.chain([self.source.as_str()])
+        units.chain([self.source.as_str()]).filter(|name| !self.running.contains(*name))
+    }
+
+    /// Notes that a task is under way until it has [`finished`](Self::finished); those of other
+    /// units go on.
+    pub fn started(&mut self, name: &str) {
+        self.running.insert(name.to_owned());
+    }
+
+    /// Notes the end of a task that was [`started`](Self::started).
+    pub fn finished(&mut self, name: &str) {
+        self.running.remove(name);
     }
 
     /// The next task, if one is due, with the name of the source or unit. The View must reflect the

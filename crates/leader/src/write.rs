@@ -23,10 +23,17 @@ const NOTHING_YET: &str = "no commit has been applied from Git yet";
 pub enum WriteKind {
     /// They fail.
     Change,
-    /// They change a Freeze, and are made on the commit that it blocks.
+    /// They change a Freeze: on the commit that it blocks, or else as an operation.
     Freeze,
     /// They are applied without the branch.
     Operation,
+}
+
+impl WriteKind {
+    /// Whether the writes take effect even if the branch does not get them.
+    pub fn is_urgent(self) -> bool {
+        self != Self::Change
+    }
 }
 
 /// The next work for a commit of writes.
@@ -109,7 +116,7 @@ impl Writer {
                 Ok(WriteWork::Push(Some(self.base(view)?)))
             }
             Step::Begin => Ok(WriteWork::Fetch),
-            Step::Apply => self.base(view).map(WriteWork::Apply),
+            Step::Apply => self.head(view).map(WriteWork::Apply),
             Step::Fetch if self.pushes < PUSHES_MAX => Ok(WriteWork::Fetch),
             Step::Fetch => Err(CommitFailure::not_now(
                 "the branch keeps being updated by other pushes; try again",
@@ -124,7 +131,7 @@ impl Writer {
                     Some(obstacle(view, source, tip))
                 } {
                     None => Ok(WriteWork::Push(Some(base))),
-                    Some(_) if self.kind == WriteKind::Operation => Ok(WriteWork::Apply(base)),
+                    Some(_) if self.kind.is_urgent() => self.head(view).map(WriteWork::Apply),
                     Some(failure) => Err(failure),
                 }
             }
@@ -147,7 +154,11 @@ impl Writer {
     pub fn failed(&mut self, failure: CommitFailure) -> Result<(), CommitFailure> {
         self.step = Step::Apply;
         match failure {
-            CommitFailure::Unavailable(_) if self.kind == WriteKind::Operation => Ok(()),
+            CommitFailure::Unavailable(_) | CommitFailure::Forbidden(_)
+                if self.kind.is_urgent() =>
+            {
+                Ok(())
+            }
             failure => Err(failure),
         }
     }
@@ -166,34 +177,37 @@ impl Writer {
     /// The commit that the writes change: the applied one. While a freeze blocks the latest commit,
     /// a write to a Freeze changes the latest one, so that it can lift the freeze.
     pub fn base(&self, view: &View) -> Result<CommitId, CommitFailure> {
+        let head = self.head(view)?;
+        // The latest commit lacks a freeze that is not pushed.
+        let is_on_tip =
+            self.kind == WriteKind::Freeze && unpushed::of(view, &self.source).is_none();
+        let held = self.tip.clone().filter(|tip| is_on_tip && is_frozen(view, &self.source, tip));
+        Ok(held.unwrap_or(head))
+    }
+
+    fn head(&self, view: &View) -> Result<CommitId, CommitFailure> {
         let head = view.head_of(&self.source).ok_or_else(|| CommitFailure::not_now(NOTHING_YET))?;
-        let held = self
-            .tip
-            .as_ref()
-            .filter(|tip| self.kind == WriteKind::Freeze && is_held(view, &self.source, tip));
-        Ok(held.unwrap_or(&head.commit).clone())
+        Ok(head.commit.clone())
     }
 }
 
-/// Why a change cannot be made on `tip` for a unit, whose applied commit may be an earlier one with
-/// the same files.
-pub fn unit_obstacle(view: &View, unit: &str, tip: &CommitId) -> Option<CommitFailure> {
+/// Why a change cannot be made for a unit that has evaluated the tip. Its applied commit may be an
+/// earlier one with the same files.
+pub fn unit_obstacle(view: &View, unit: &str) -> Option<CommitFailure> {
     let Some(source) = view.get::<GitSource>("", unit) else { return Some(CommitFailure::Gone) };
-    let whole = source.parent().and_then(|name| view.get::<GitSource>("", name));
-    if whole.and_then(|whole| whole.status.admitted_commit.as_deref()) != Some(tip.as_str()) {
-        return Some(not_applied(source.parent().unwrap_or(unit), tip));
-    }
-    if unpushed::of(view, unit).is_some() {
+    if unpushed::of(view, unit).is_some_and(|all| !all.rejected) {
         let why =
             format!("source {unit} has commits that are not pushed yet; see `mainstay status`");
         return held_rollback(view, unit).or_else(|| Some(CommitFailure::not_now(why)));
     }
     let latest = source.status.observed_commit.as_deref().and_then(CommitId::parse)?;
-    let is_refused = source.status.refused_commit.is_some();
-    (is_refused || is_held(view, unit, &latest)).then(|| obstacle(view, unit, &latest))
+    let is_held =
+        view.commit_of(unit, &latest).is_some_and(|c| c.status.state == CommitState::Held);
+    (source.status.refused_commit.is_some() || is_held).then(|| obstacle(view, unit, &latest))
 }
 
-fn not_applied(source: &str, tip: &CommitId) -> CommitFailure {
+/// The failure for a write while a source does not apply its latest commit.
+pub fn not_applied(source: &str, tip: &CommitId) -> CommitFailure {
     CommitFailure::Forbidden(format!(
         "the latest commit of source {source} ({}) is not applied; `mainstay status` shows why",
         tip.short()
@@ -227,9 +241,13 @@ fn after_sync(view: &View, source: &str, commit: CommitId) -> Result<WriteWork, 
     let is_head = view.head_of(source).is_some_and(|head| head.commit == commit);
     if is_head
         || unpushed::base(view, source).as_ref() == Some(&commit)
-        || is_held(view, source, &commit)
+        || is_frozen(view, source, &commit)
     {
         return Ok(WriteWork::Answer(commit));
+    }
+    if let Some(known) = view.commit_of(source, &commit).filter(|known| known.status.is_waiting()) {
+        let why = format!("commit {} was pushed, and is {}", commit.short(), known.status.message);
+        return Err(CommitFailure::not_now(why));
     }
     let problems = problems(view, source, &commit);
     if !problems.is_empty() {
@@ -245,8 +263,15 @@ fn obstacle(view: &View, source: &str, tip: &CommitId) -> CommitFailure {
     if known.is_none() && source != MAIN_SOURCE {
         return not_applied(source, tip);
     }
+    if let Some(known) = known.filter(|known| known.status.is_waiting()) {
+        // The details may be about objects that the writer cannot read.
+        let (id, reason) = (tip.short(), &known.status.reason);
+        return CommitFailure::not_now(format!(
+            "the latest commit of source {source} ({id}) is not applied yet ({reason}); `mainstay status` shows why"
+        ));
+    }
     let hold = known.and_then(|known| known.status.hold.as_ref());
-    if let Some(hold) = hold.filter(|_| is_held(view, source, tip)) {
+    if let Some(hold) = hold.filter(|_| is_frozen(view, source, tip)) {
         let why = format!("the latest commit ({}) is {}", tip.short(), freeze::hold_message(hold));
         return CommitFailure::Forbidden(why);
     }
@@ -263,7 +288,6 @@ fn problems(view: &View, source: &str, commit: &CommitId) -> Vec<Problem> {
     known.map(|known| known.status.problems.clone()).unwrap_or_default()
 }
 
-fn is_held(view: &View, source: &str, commit: &CommitId) -> bool {
-    let known = view.commit_of(source, commit);
-    known.is_some_and(|known| known.status.state == CommitState::Held)
+fn is_frozen(view: &View, source: &str, commit: &CommitId) -> bool {
+    view.commit_of(source, commit).is_some_and(|known| known.status.is_frozen())
 }

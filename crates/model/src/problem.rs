@@ -49,12 +49,34 @@ pub enum ProblemReason {
     FieldValueNotSupported,
     /// An update has an invalid value, or changes an immutable field.
     FieldValueInvalid,
+    /// Another source or unit manages the object.
+    ManagedByOtherSource,
+    /// No CustomResourceDefinition defines the kind of an object.
+    DefinitionNotFound,
+    /// A chart is not published, or cannot be downloaded or rendered now.
+    ChartUnavailable,
+    /// A chart repository needs credentials that the source does not have.
+    CredentialMissing,
+    /// The repository of a remote base cannot be reached.
+    RepositoryUnavailable,
+    /// An admission webhook does not respond.
+    WebhookUnavailable,
+    /// Another unit has to sync the same commit first.
+    UnitPending,
+    /// A unit in `dependsOn` is not healthy at its latest commit.
+    DependencyNotReady,
     /// Any other reason.
     #[serde(other)]
     Other,
 }
 
 impl Problem {
+    /// The same problem with this reason.
+    #[must_use]
+    pub fn with_reason(self, reason: ProblemReason) -> Self {
+        Self { reason: Some(reason), ..self }
+    }
+
     /// The reason. Problems that earlier releases stored or sent have only their text, so these
     /// strings must not follow later changes of the wording.
     pub fn reason(&self) -> ProblemReason {

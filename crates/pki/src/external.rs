@@ -72,16 +72,12 @@ impl ExternalClient {
         set_target(&mut request, proxy.as_ref().filter(|_| tls.is_none()))?;
         let connecting = async {
             let target = format!("{host}:{port}");
-            let mut stream = match &proxy {
-                Some(proxy) => {
-                    reach(proxy.address()).await.map_err(|e| proxy_failure(proxy, &e))?
-                }
+            let stream = match &proxy {
+                Some(proxy) if tls.is_some() => tunnel(proxy, &target).await?,
+                Some(proxy) => reach_proxy(proxy).await?,
                 None => reach(&target).await?,
             };
             let Some(tls) = tls else { return converse(stream).await };
-            if let Some(proxy) = &proxy {
-                open_tunnel(&mut stream, proxy, &target).await?;
-            }
             let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
                 .map_err(|e| HttpRequestError::Malformed(format!("{host:?}: {e}")))?;
             let stream = TlsConnector::from(tls).connect(name, stream).await;
@@ -116,18 +112,20 @@ fn set_target<B>(
     Ok(())
 }
 
-async fn open_tunnel(
-    stream: &mut TcpStream,
-    proxy: &Proxy,
-    target: &str,
-) -> Result<(), HttpRequestError> {
+async fn reach_proxy(proxy: &Proxy) -> Result<TcpStream, HttpRequestError> {
+    reach(proxy.address()).await.map_err(|e| proxy_failure(proxy, &e))
+}
+
+/// Connects to `target` (`host:port`) through a proxy.
+pub async fn tunnel(proxy: &Proxy, target: &str) -> Result<TcpStream, HttpRequestError> {
+    let mut stream = reach_proxy(proxy).await?;
     let request = proxy.tunnel_request(target);
     stream.write_all(request.as_bytes()).await.map_err(|e| proxy_failure(proxy, &e))?;
     let mut response = Vec::new();
     while !proxy.is_tunnel_open(&response).map_err(|e| unreachable(&e))? {
         response.push(stream.read_u8().await.map_err(|e| proxy_failure(proxy, &e))?);
     }
-    Ok(())
+    Ok(stream)
 }
 
 fn proxy_failure(proxy: &Proxy, error: &dyn Error) -> HttpRequestError {

@@ -137,11 +137,29 @@ pub async fn send_over<B>(
 where
     B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
+    send_on(secure(tls, host, stream).await?, request).await
+}
+
+/// Starts TLS on a connection. The peer must present a certificate for `host`.
+pub async fn secure<S: AsyncRead + AsyncWrite + Unpin>(
+    tls: Arc<ClientConfig>,
+    host: &str,
+    stream: S,
+) -> Result<TlsStream<S>, HttpRequestError> {
     let name = ServerName::try_from(host.to_owned())
         .map_err(|e| HttpRequestError::Malformed(format!("{host:?}: {e}")))?;
-    let stream = TlsConnector::from(tls).connect(name, stream).await;
-    let mut sender = converse(stream.map_err(|e| unreachable(&e))?).await?;
-    sender.send_request(request).await.map_err(|e| unanswered("no response", &e))
+    TlsConnector::from(tls).connect(name, stream).await.map_err(|e| unreachable(&e))
+}
+
+/// Sends a request on a connection that is ready for it.
+pub async fn send_on<B>(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    request: Request<B>,
+) -> Result<Response<Incoming>, HttpRequestError>
+where
+    B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    converse(stream).await?.send_request(request).await.map_err(|e| unanswered("no response", &e))
 }
 
 /// Posts JSON to the server at `address` (`host:port`) and reads its response.
@@ -208,7 +226,8 @@ pub async fn dial(
     TlsConnector::from(tls).connect(name, stream).await.map_err(|e| unreachable(&e))
 }
 
-pub(super) async fn reach(address: &str) -> Result<TcpStream, HttpRequestError> {
+/// Opens a TCP connection to `address` (`host:port`).
+pub async fn reach(address: &str) -> Result<TcpStream, HttpRequestError> {
     let stream = TcpStream::connect(address).await.map_err(|e| unreachable(&e))?;
     // Requests are small, and the caller waits for the response.
     stream.set_nodelay(true).map_err(|e| unreachable(&e))?;

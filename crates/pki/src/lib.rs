@@ -32,13 +32,13 @@ mod wrong_clock;
 
 pub use anchors::{AnchorError, TrustAnchors};
 pub use ca::{Ca, CertifiedKey, Error, Leaf, Request, Terms, Usage, ca_hash, hex};
-pub use external::ExternalClient;
+pub use external::{ExternalClient, tunnel};
 pub use files::{KeyFiles, private_dir, write_private};
 pub use frames::{read_frame, write_frame};
 pub use front_proxy::{FRONT_PROXY_USER, FrontProxyCa};
 pub use http_client::{
-    Answer, HttpRequestError, RequestLimits, dial, open, post, request, request_over, send,
-    send_over,
+    Answer, HttpRequestError, RequestLimits, dial, open, post, reach, request, request_over,
+    secure, send, send_on, send_over,
 };
 pub use jwt::{TokenKey, TokenVerifier};
 pub use proxy::{Proxy, ProxyError, ProxySettings};

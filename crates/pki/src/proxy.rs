@@ -131,7 +131,8 @@ fn is_in_network(address: IpAddr, network: IpAddr, bits: u32) -> bool {
 }
 
 impl Proxy {
-    fn parse(url: &str) -> Option<Self> {
+    /// Reads `http://[user:password@]host:port`.
+    pub fn parse(url: &str) -> Option<Self> {
         // hyper-util adds a missing scheme and decodes the credentials.
         let matcher = Matcher::builder().all(url.to_owned()).build();
         let proxy = matcher.intercept(&Uri::from_static("http://any.invalid/"))?;

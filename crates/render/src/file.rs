@@ -413,7 +413,10 @@ fn take_object(
             "Unsupported value: {kind:?}: no CustomResourceDefinition defines this kind in {api_version}: add one \
              to the repository"
         );
-        push(object_position, &mut result.problems, || object_position.problem("kind", message));
+        push(object_position, &mut result.problems, || {
+            let problem = object_position.problem("kind", message);
+            problem.with_reason(model::ProblemReason::DefinitionNotFound)
+        });
         return;
     }
     if let Some(info) = info {

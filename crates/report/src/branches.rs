@@ -21,4 +21,18 @@ pub struct BranchLine {
     /// branch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
+    /// The outcome of a merge, according to that plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<PlanVerdict>,
+}
+
+/// The outcome of merging a branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum PlanVerdict {
+    /// The result would be applied.
+    Accepted,
+    /// The result has problems.
+    Rejected,
+    /// Git cannot merge the branch.
+    Conflict,
 }

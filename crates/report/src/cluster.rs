@@ -9,7 +9,7 @@ use k8s_openapi::{
 use kinds::{
     Commit, CommitState, Freeze, FreezeSpec, GitSource, REACH_CONDITION, REACHES_DIRECTLY,
 };
-use model::{NodeName, Object, Problem, Quantity, Timestamp, leaves_at};
+use model::{CommitId, NodeName, Object, Problem, Quantity, Timestamp, leaves_at};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::{MAIN_SOURCE, View};
@@ -19,6 +19,7 @@ use super::{
     committing_accounts::{CommittingAccount, committing_accounts},
     deletions::{self, PendingDeletion},
     runs::{is_of_job, staying_pods_of},
+    source_state::{SourceState, source_state},
     unhealthy::{HealthLine, faults_at, unhealthy},
 };
 
@@ -264,6 +265,12 @@ pub struct SourceSummary {
     pub last_fetch_at: Option<String>,
     /// The conditions of the source, such as whether the remote is reachable and, if not, why.
     pub conditions: Vec<ConditionSummary>,
+    /// For a unit, the source that it belongs to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+    /// The state of the source, and its commits.
+    #[serde(flatten)]
+    pub current: SourceState,
 }
 
 /// A freeze, which blocks commits until a given time.
@@ -355,7 +362,10 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
         counts: counts(view, |_| true),
         own_source: None,
         nodes: view.agent_nodes().map(|(_, node)| node_summary(view, node)).collect(),
-        sources: view.list::<GitSource>(None).map(|(_, source)| source_summary(source)).collect(),
+        sources: view
+            .list::<GitSource>(None)
+            .map(|(_, source)| source_summary(view, source))
+            .collect(),
         freezes: freezes(view),
         canaries: canaries::all(view, None),
         revision: view.revision().0,
@@ -409,21 +419,26 @@ pub(super) fn running_of<'a>(view: &'a View, source: &str) -> Option<&'a Commit>
 /// The latest commit of the main source: the head, unless a later commit was rejected, has failed
 /// or is held.
 pub(super) fn newest_commit(view: &View) -> Option<&Commit> {
-    refused_commit(view).or_else(|| running(view))
+    latest_of(view, MAIN_SOURCE)
 }
 
-/// The latest commit seen at the main source, if it is not applied: a rejected, held or rolled back
+/// The latest commit of a source: the head, unless a later commit was rejected, has failed or is
+/// held.
+pub(super) fn latest_of<'a>(view: &'a View, source: &str) -> Option<&'a Commit> {
+    unapplied_of(view, source).or_else(|| running_of(view, source))
+}
+
+/// The latest commit seen at a source, if it is not applied: a rejected, held or rolled back
 /// commit.
 ///
 /// A rejected commit is no longer reported once it is not the latest of the source, because a later
 /// commit followed or it was removed.
-pub(super) fn refused_commit(view: &View) -> Option<&Commit> {
-    let main = view.get::<GitSource>("", MAIN_SOURCE)?;
-    view.get::<Commit>("", main.status.observed_commit.as_deref()?).filter(|c| is_not_run(c))
+fn unapplied_of<'a>(view: &'a View, source: &str) -> Option<&'a Commit> {
+    let observed = view.get::<GitSource>("", source)?.status.observed_commit.as_deref()?;
+    view.commit_of(source, &CommitId::parse(observed)?).filter(|commit| is_not_run(commit))
 }
 
-/// Whether a commit was rejected, is blocked by a freeze, or was rolled back because its rollout
-/// failed.
+/// Whether a commit was rejected, is held, or was rolled back because its rollout failed.
 pub(super) fn is_not_run(commit: &Commit) -> bool {
     let waits = matches!(commit.status.state, CommitState::Refused | CommitState::Held);
     waits || commit.status.failure.is_some()
@@ -549,10 +564,13 @@ pub(super) fn requests(pod: &Pod, resource: &str) -> Quantity {
     together.max(inits).plus(overhead.unwrap_or_default())
 }
 
-pub(super) fn source_summary(source: &GitSource) -> SourceSummary {
+pub(super) fn source_summary(view: &View, source: &GitSource) -> SourceSummary {
     let (spec, status) = (&source.spec, &source.status);
+    let name = source.metadata.name.clone().unwrap_or_default();
     SourceSummary {
-        name: source.metadata.name.clone().unwrap_or_default(),
+        current: source_state(view, &name),
+        parent: source.parent().map(str::to_owned),
+        name,
         url: without_credentials(&spec.url),
         reference: reference(source),
         path: spec.path.clone(),
@@ -572,7 +590,7 @@ pub(super) fn source_summary(source: &GitSource) -> SourceSummary {
     }
 }
 
-fn reference(source: &GitSource) -> String {
+pub(super) fn reference(source: &GitSource) -> String {
     let wanted = &source.spec.reference;
     match (&wanted.commit, &wanted.tag, &wanted.branch) {
         (Some(id), _, _) => format!("commit {id}"),

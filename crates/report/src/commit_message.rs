@@ -332,9 +332,14 @@ fn other_line(key: &Key, Span { old, new }: Span<'_>) -> Option<String> {
 /// The note on a desired commit: its state, its changes, its times and its problems, in plain
 /// lines.
 pub fn note(view: &View, commit: &CommitId) -> String {
-    let Some(found) = view.get::<Commit>("", commit.as_str()) else {
-        return format!("Commit {} is unknown to the cluster.\n", commit.short());
-    };
+    match view.commit_of(state::MAIN_SOURCE, commit) {
+        Some(found) => commit_note(found),
+        None => format!("Commit {} is unknown to the cluster.\n", commit.short()),
+    }
+}
+
+/// The note on a commit of any source or unit.
+pub fn commit_note(found: &Commit) -> String {
     let status = &found.status;
     let mut text = state_word(status.state).to_owned();
     text += &reason_beside(status.state, &status.reason);

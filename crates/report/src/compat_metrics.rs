@@ -4,12 +4,12 @@
 
 use kinds::{COMMIT_SECONDS, CommitState, CommitTally, GitSource, GitSourceSpec};
 use model::CommitId;
-use state::{MAIN_SOURCE, View};
+use state::View;
 
 use super::{
     Sample, Spread,
-    cluster::{newest_commit, running, without_credentials},
-    samples::tally,
+    cluster::{latest_of, running_of, without_credentials},
+    commit_samples::tally,
 };
 
 /// The namespace that sources are reported in: sources have no namespace, but the dashboards
@@ -33,6 +33,10 @@ struct SourceState<'a> {
     health: Health,
     /// Whether a freeze blocks the latest commit of the source.
     is_held: bool,
+    /// Whether the latest commit of the source was rejected.
+    is_rejected: bool,
+    /// Whether no later commit than the applied one concerns the source.
+    is_current: bool,
 }
 
 /// The health of the objects that the cluster runs from a source.
@@ -50,15 +54,19 @@ impl<'a> SourceState<'a> {
         let all = view.list::<GitSource>(None).filter(|(_, source)| !source.spec.is_by_unit());
         all.map(|(object, source)| {
             let name = object.key().name.as_str();
-            let newest = newest_commit(view).filter(|_| name == MAIN_SOURCE);
+            let latest = latest_of(view, name);
             Self {
                 name,
                 spec: &source.spec,
                 observed: source.status.observed_commit.as_deref(),
                 head: view.head_of(name).map(|head| &head.commit),
                 answers: condition(fetching_source(view, source), "SourceReady") == Some("True"),
-                health: health(view, name, source),
-                is_held: newest.is_some_and(|commit| commit.status.state == CommitState::Held),
+                health: health(view, name),
+                is_rejected: latest
+                    .is_some_and(|commit| commit.status.state == CommitState::Refused),
+                // A unit skips the commits that do not change it.
+                is_current: source.parent().is_some() && condition(source, "Ready") == Some("True"),
+                is_held: latest.is_some_and(|commit| commit.status.is_frozen()),
             }
         })
     }
@@ -72,7 +80,7 @@ impl<'a> SourceState<'a> {
     }
 
     fn is_synced(&self) -> bool {
-        self.head.is_some_and(|head| Some(head.as_str()) == self.observed)
+        self.head.is_some_and(|head| self.is_current || Some(head.as_str()) == self.observed)
     }
 }
 
@@ -87,15 +95,16 @@ fn condition<'a>(source: &'a GitSource, kind: &str) -> Option<&'a str> {
     found.next().map(|condition| condition.status.as_str())
 }
 
-/// The health of the main source is that of its commit; other sources have the condition `Ready`.
-fn health(view: &View, name: &str, source: &GitSource) -> Health {
+/// The health of the applied commit.
+fn health(view: &View, name: &str) -> Health {
     if view.head_of(name).is_none() {
         return Health::Missing;
     }
-    let state = running(view).map(|commit| commit.status.state);
-    match (name == MAIN_SOURCE, state, condition(source, "Ready")) {
-        (true, Some(CommitState::Healthy), _) | (false, _, Some("True")) => Health::Healthy,
-        (true, Some(CommitState::Degraded), _) | (false, _, Some("False")) => Health::Degraded,
+    match running_of(view, name)
+        .map(|commit| (commit.status.state, commit.status.has_earlier_faults()))
+    {
+        Some((CommitState::Healthy, false)) => Health::Healthy,
+        Some((CommitState::Healthy | CommitState::Degraded, _)) => Health::Degraded,
         _ => Health::Progressing,
     }
 }
@@ -119,9 +128,9 @@ pub fn flux(view: &View) -> Vec<Sample> {
         let suspended = suspended || source.is_held;
         info("kustomize", "Kustomization", ready(&source), suspended, [&runs, "", source.name]);
     }
-    if view.head().is_some() {
-        let labels = ["Kustomization", MAIN_SOURCE, NAMESPACE];
-        let (sum, spread) = spread(&main_tally(view));
+    for (source, _) in view.heads() {
+        let labels = ["Kustomization", source, NAMESPACE];
+        let (sum, spread) = spread(&tally_of(view, source));
         out.push(Sample::histogram("gotk_reconcile_duration_seconds", &labels, sum, spread));
     }
     out
@@ -131,17 +140,18 @@ pub fn flux(view: &View) -> Vec<Sample> {
 /// a failure.
 fn ready(source: &SourceState<'_>) -> &'static str {
     match source.health {
+        Health::Missing if source.is_rejected => "False",
         Health::Progressing | Health::Missing => "Unknown",
         Health::Healthy if source.is_synced() || source.is_held => "True",
         Health::Healthy | Health::Degraded => "False",
     }
 }
 
-fn main_tally(view: &View) -> CommitTally {
-    tally(view.commits_of(MAIN_SOURCE).map(|(.., commit)| commit))
+fn tally_of(view: &View, source: &str) -> CommitTally {
+    tally(view.commits_of(source).map(|(.., commit)| commit))
 }
 
-/// The durations of the main source's commits, from first seen to finished: the sum in seconds, and
+/// The durations of a source's commits, from first seen to finished: the sum in seconds, and
 /// the distribution.
 fn spread(tally: &CommitTally) -> (f64, Spread) {
     let mut count = 0;
@@ -158,15 +168,14 @@ fn spread(tally: &CommitTally) -> (f64, Spread) {
 /// The samples of `GET /metrics/argocd`.
 pub fn argocd(view: &View) -> Vec<Sample> {
     let mut out: Vec<Sample> = SourceState::all(view).map(|source| app(&source)).collect();
-    if view.head().is_none() {
-        return out;
-    }
-    let tally = main_tally(view);
-    let failed = tally.failed.values().sum();
-    let phases = [("Error", tally.refused), ("Failed", failed), ("Succeeded", tally.succeeded)];
-    for (phase, count) in phases {
-        let labels = [NAMESPACE, MAIN_SOURCE, PROJECT, SERVER, phase, "false"];
-        out.push(Sample::new("argocd_app_sync_total", &labels, count as f64));
+    for (source, _) in view.heads() {
+        let tally = tally_of(view, source);
+        let failed = tally.failed.values().sum();
+        let phases = [("Error", tally.refused), ("Failed", failed), ("Succeeded", tally.succeeded)];
+        for (phase, count) in phases {
+            let labels = [NAMESPACE, source, PROJECT, SERVER, phase, "false"];
+            out.push(Sample::new("argocd_app_sync_total", &labels, count as f64));
+        }
     }
     out
 }

@@ -62,6 +62,22 @@ impl PlanReport {
     pub fn is_empty(&self) -> bool {
         self.added.is_empty() && self.changed.is_empty() && self.pruned.is_empty()
     }
+
+    /// Adds the plan of another unit for the same commit.
+    pub fn extend(&mut self, other: Self) {
+        self.problems.extend(other.problems);
+        self.warnings.extend(other.warnings);
+        self.added.extend(other.added);
+        self.changed.extend(other.changed);
+        self.pruned.extend(other.pruned);
+        self.hooks.extend(other.hooks);
+        self.restarts.extend(other.restarts);
+        self.deleted_pods.extend(other.deleted_pods);
+        self.empty_claims.extend(other.empty_claims);
+        self.retained_claims.extend(other.retained_claims);
+        self.placed.extend(other.placed);
+        self.unplaced.extend(other.unplaced);
+    }
 }
 
 /// One hook that would run.

@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::View;
 
+use crate::Crash;
+
 /// One line of `mainstay events`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -23,6 +25,13 @@ pub struct EventLine {
     pub count: u64,
     /// The event in one sentence.
     pub message: String,
+    /// For the event `Crashed`: the container, its exit code and its last output.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crash: Option<Crash>,
+    /// Whether the message only repeats the state of a container, such as `Error:
+    /// ImagePullBackOff`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub state_only: bool,
 }
 
 /// The events of one namespace, or of all namespaces; the latest event is last, as in `kubectl
@@ -48,12 +57,17 @@ fn line(event: &Event) -> EventLine {
         }
         _ => name.unwrap_or_default().to_owned(),
     };
+    let message = event.message.as_deref().unwrap_or_default();
     EventLine {
+        crash: Crash::of_event(message).filter(|_| event.reason.as_deref() == Some("Crashed")),
+        state_only: message
+            .strip_prefix("Error: ")
+            .is_some_and(|state| state.chars().all(char::is_alphanumeric)),
         last: at(event).map(|at| at.to_string()).unwrap_or_default(),
         type_: event.type_.clone().unwrap_or_default(),
         reason: event.reason.clone().unwrap_or_default(),
         object: format!("{} {name}", kind.unwrap_or_default()),
         count: u64::try_from(event.count.unwrap_or(1)).unwrap_or(1),
-        message: event.message.clone().unwrap_or_default(),
+        message: message.to_owned(),
     }
 }

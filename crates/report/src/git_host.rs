@@ -45,6 +45,26 @@ impl WebAddress {
         }
     }
 
+    /// The page that opens a pull request from `branch` into `base`. Unknown hosts get the form
+    /// that GitHub, Gitea and Forgejo share.
+    pub fn pull_request(&self, base: &str, branch: &str) -> String {
+        let page = &self.0;
+        if self.is_bitbucket() {
+            format!("{page}/pull-requests/new?source={branch}&dest={base}")
+        } else if page.contains("/_git/") {
+            format!("{page}/pullrequestcreate?sourceRef={branch}&targetRef={base}")
+        } else if page.split('/').nth(2).is_some_and(|host| host.contains("gitlab")) {
+            let field = |name| format!("merge_request%5B{name}_branch%5D");
+            format!(
+                "{page}/-/merge_requests/new?{}={branch}&{}={base}",
+                field("source"),
+                field("target")
+            )
+        } else {
+            format!("{page}/compare/{base}...{branch}")
+        }
+    }
+
     fn is_bitbucket(&self) -> bool {
         self.0.starts_with("https://bitbucket.org/")
     }

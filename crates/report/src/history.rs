@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use kinds::{BlockedRollback, Commit, CommitChanges, CommitFailure, CommitState};
+use kinds::{BlockedRollback, Commit, CommitChanges, CommitFailure, CommitState, GitSource};
 use model::{CommitId, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,7 @@ use state::View;
 
 use super::{
     cluster::moment,
+    crashes::{self, Crash},
     steps::{CommitStep, steps},
 };
 
@@ -65,6 +66,18 @@ pub struct CommitLine {
     /// For an applied commit that is not pushed yet: the pushed commit that it is based on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pushed_base: Option<String>,
+    /// Whether the commit is `Held` because it lacks an input, and not by a freeze.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waiting: bool,
+    /// Whether the commit is the latest of its source, and `mainstay approve` would apply it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub can_approve: bool,
+    /// The containers that crashed during a failed rollout.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crashes: Vec<Crash>,
+    /// The lines of the failure's evidence that are not about these crashes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_evidence: Vec<String>,
 }
 
 /// Every commit of a source that the cluster has seen, the newest first.
@@ -76,7 +89,13 @@ pub fn history(view: &View, source: &str) -> Vec<CommitLine> {
         Reverse((timings.seen_at.or(timings.admitted_at), commit.spec.committed_at))
     });
     let running = view.head_of(source).map(|head| &head.commit);
-    commits.into_iter().map(|(id, commit)| line(&id, commit, running == Some(&id))).collect()
+    let latest =
+        view.get::<GitSource>("", source).and_then(|one| one.status.observed_commit.as_deref());
+    let line = |(id, commit): (CommitId, &Commit)| CommitLine {
+        can_approve: latest == Some(id.as_str()) && commit.status.awaits_approval(),
+        ..line(&id, commit, running == Some(&id))
+    };
+    commits.into_iter().map(line).collect()
 }
 
 /// The word for a state, as the API writes it.
@@ -96,8 +115,17 @@ fn line(id: &CommitId, commit: &Commit, running: bool) -> CommitLine {
     let (spec, status) = (&commit.spec, &commit.status);
     let timings = &status.timings;
     let healthy = timings.healthy_at.zip(timings.admitted_at).map(|(end, start)| end - start);
+    let (crashes, other_evidence) = status
+        .failure
+        .as_ref()
+        .map(|failure| crashes::split(&failure.evidence))
+        .unwrap_or_default();
     CommitLine {
         running,
+        crashes,
+        other_evidence,
+        waiting: status.is_waiting(),
+        can_approve: false,
         commit: id.to_string(),
         state: status.state,
         reason: status.reason.clone(),

@@ -9,6 +9,7 @@
 //! rebalance`, and security findings ([`security()`]). `apiserver`, `gitops::status` and `cli` call
 //! this crate. It does not use Git, the metrics registry, clocks or Secret data.
 
+pub mod applications;
 mod branches;
 mod burst;
 pub mod canaries;
@@ -16,9 +17,11 @@ mod canary_samples;
 mod claims;
 mod cluster;
 mod commit_message;
+mod commit_samples;
 mod committing_accounts;
 pub mod compat_metrics;
 mod connection;
+mod crashes;
 pub mod deletions;
 mod deployments;
 mod diff;
@@ -45,6 +48,7 @@ mod rollbacks;
 mod runs;
 mod samples;
 mod security;
+mod source_state;
 mod steps;
 pub mod targets;
 mod tree;
@@ -53,15 +57,16 @@ mod wait;
 mod why;
 mod workload_samples;
 
-pub use branches::BranchLine;
+pub use branches::{BranchLine, PlanVerdict};
 pub use burst::Burst;
 pub use claims::{ClaimLine, claims};
 pub use cluster::{
     ClusterStatus, CommitSummary, ConditionSummary, FreezeSummary, KindCount, LogFacts, Member,
     NodeSummary, OwnSource, SourceSummary, losses_tolerated, status,
 };
-pub use commit_message::{note, status_commit_message};
+pub use commit_message::{commit_note, note, status_commit_message};
 pub use connection::{Target, why_connection};
+pub use crashes::Crash;
 pub use diff::{
     FieldChange, HookLine, ObjectChange, ObjectLine, PlacedPods, PlanReport, UnplacedPods, diff,
     difference, hooks,
@@ -79,10 +84,13 @@ pub use namespace::NamespaceReports;
 pub use node_report::{NodePod, NodeReport, node_report};
 pub use notification::{NotificationRequest, notice, notification_id};
 pub use overview::{Overview, overview};
-pub use plan_text::{NOTE_BYTES_MAX, is_note_of, plan_note, plan_text, unmergeable};
+pub use plan_text::{
+    NOTE_BYTES_MAX, is_note_of, plan_note, plan_text, unmergeable, verdict_of_note,
+};
 pub use rebalance::{MoveLine, ObstacleLine, RebalanceReport};
 pub use samples::{Sample, Spread, samples};
 pub use security::{SecurityLine, security, tenant_security};
+pub use source_state::{ApplicationState, SourceState, source_state};
 pub use steps::{CommitStep, StepState};
 pub use tree::{TreeNode, TreeReport, tree, tree_text};
 pub use unhealthy::HealthLine;

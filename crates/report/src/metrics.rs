@@ -766,13 +766,13 @@ pub const METRICS: &[Metric] = &[
         &["source", "commit", "purpose"],
         "Whether each of the last 100 commits failed to roll out or was reverted, 0 or 1",
     ),
-    of(State, Gauge, "mainstay_commit_info", &["commit"], "The applied commit, always 1"),
+    of(State, Gauge, "mainstay_commit_info", &["commit"], "The applied commit of `main`, always 1"),
     of(
         State,
         Gauge,
         "mainstay_commit_lag_seconds",
         &["stage"],
-        "Time the latest accepted commit took (or has taken so far) to reach each stage: seen, admitted, \
+        "Time the latest accepted commit of `main` took (or has taken so far) to reach each stage: seen, admitted, \
          scheduled and running are measured from the previous stage, healthy from admitted, in seconds",
     ),
     of(
@@ -788,7 +788,7 @@ pub const METRICS: &[Metric] = &[
         Gauge,
         "mainstay_commit_problems",
         &[],
-        "Problems in the latest commit of the source, in problems",
+        "Problems in the latest commit of `main`, in problems",
     ),
     of(
         State,
@@ -800,16 +800,23 @@ pub const METRICS: &[Metric] = &[
     of(
         State,
         Gauge,
+        "mainstay_commit_reverted_timestamp_seconds",
+        &["source", "commit", "reason"],
+        "When a commit was rolled back after its rollout failed, in seconds since the Unix epoch",
+    ),
+    of(
+        State,
+        Gauge,
         "mainstay_commit_state",
         &["state"],
-        "Whether the newest commit of the source is in the state, 0 or 1",
+        "Whether the latest commit of `main` is in the state, 0 or 1",
     ),
     of(
         State,
         Gauge,
         "mainstay_divergence_commits",
         &[],
-        "Commits seen at the source after the applied commit, in commits",
+        "Commits seen at `main` after its applied commit, in commits",
     ),
     of(
         Server,
@@ -1021,6 +1028,48 @@ pub const METRICS: &[Metric] = &[
         "Whether a setting of this server differs from the cluster's or cannot be used, 0 or 1",
     ),
     of(
+        State,
+        Gauge,
+        "mainstay_source_commit_info",
+        &["source", "commit"],
+        "The applied commit of a source or unit, always 1",
+    ),
+    of(
+        State,
+        Gauge,
+        "mainstay_source_commit_lag_seconds",
+        &["source", "stage"],
+        "`mainstay_commit_lag_seconds` for every source and unit, in seconds",
+    ),
+    of(
+        State,
+        Gauge,
+        "mainstay_source_commit_problems",
+        &["source"],
+        "Problems in the latest commit of a source or unit, in problems",
+    ),
+    of(
+        State,
+        Gauge,
+        "mainstay_source_commit_state",
+        &["source", "state"],
+        "Whether the latest commit of a source or unit is in the state, 0 or 1",
+    ),
+    of(
+        State,
+        Gauge,
+        "mainstay_source_commit_waiting",
+        &["source", "commit", "reason"],
+        "A latest commit that lacks an input, such as a chart or a CRD, always 1",
+    ),
+    of(
+        State,
+        Gauge,
+        "mainstay_source_divergence_commits",
+        &["source"],
+        "Commits seen at a source or unit after its applied commit, in commits",
+    ),
+    of(
         Server,
         Counter,
         "mainstay_source_fetches_total",
@@ -1033,6 +1082,13 @@ pub const METRICS: &[Metric] = &[
         "mainstay_source_ready",
         &["source"],
         "Whether the remote is reachable, 0 or 1",
+    ),
+    of(
+        State,
+        Gauge,
+        "mainstay_source_state",
+        &["source", "state"],
+        "Whether a source or unit is in the state that `mainstay status` shows, 0 or 1",
     ),
     of(
         State,

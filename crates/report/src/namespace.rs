@@ -40,19 +40,33 @@ impl<'a> NamespaceReports<'a> {
     /// the state of the latest commit.
     pub fn status(&self) -> ClusterStatus {
         let newest = cluster::newest_commit(self.view);
+        let unhealthy = unhealthy(self.view, |object| self.contains(object));
+        let is_elsewhere = unhealthy.is_empty()
+            && newest.is_some_and(|commit| {
+                commit.status.state == CommitState::Degraded && commit.status.failure.is_none()
+            });
         ClusterStatus {
             commit: newest.and_then(cluster::id_of),
             state: newest.map(|commit| commit.status.state),
-            unhealthy: unhealthy(self.view, |object| self.contains(object)),
+            message: if is_elsewhere {
+                "no object of this namespace is affected".to_owned()
+            } else {
+                String::new()
+            },
+            unhealthy,
             committing_accounts: crate::committing_accounts::committing_accounts(
                 self.view,
                 |one| self.contains(one),
             ),
             deletions: super::deletions::pending(self.view, |object| self.contains(object)),
             counts: cluster::counts(self.view, |object| self.contains(object)),
-            sources: self.sources.iter().map(|(_, one)| cluster::source_summary(one)).collect(),
+            sources: self
+                .sources
+                .iter()
+                .map(|(_, one)| cluster::source_summary(self.view, one))
+                .collect(),
             canaries: super::canaries::all(self.view, Some(self.namespace)),
-            own_source: self.only_source().map(|(name, source)| self.commits_of(name, source)),
+            own_source: self.only_source().map(|(name, _)| self.commits_of(name)),
             revision: self.view.revision().0,
             ..ClusterStatus::default()
         }
@@ -70,6 +84,7 @@ impl<'a> NamespaceReports<'a> {
         Overview {
             namespace: Some(self.namespace.to_owned()),
             at: String::new(),
+            source: self.only_source().map_or(MAIN_SOURCE, |(name, _)| name).to_owned(),
             status: self.status().of_own_source(),
             commits,
             workloads: lines(workloads(self.view)).collect(),
@@ -157,11 +172,9 @@ impl<'a> NamespaceReports<'a> {
         self.sources.first().copied().filter(|_| self.sources.len() == 1)
     }
 
-    fn commits_of(&self, name: &str, source: &GitSource) -> OwnSource {
+    fn commits_of(&self, name: &str) -> OwnSource {
         let running = cluster::running_of(self.view, name);
-        let latest = source.status.observed_commit.as_deref().and_then(CommitId::parse);
-        let latest = latest.and_then(|id| self.view.commit_of(name, &id));
-        let latest = latest.filter(|commit| cluster::is_not_run(commit)).or(running);
+        let latest = cluster::latest_of(self.view, name);
         let status = latest.map(|commit| commit.status.clone()).unwrap_or_default();
         let more = rollbacks::warnings(self.view, &status.warnings, Some((name, self.namespace)));
         OwnSource {

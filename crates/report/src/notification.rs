@@ -2,13 +2,17 @@
 //! the sender adds the credentials.
 
 use kinds::{CommitState, GitSource, NoticeKind};
+use model::CommitName;
 use serde_json::{Value, json};
-use state::{MAIN_SOURCE, Notice, View};
+use state::{Notice, View};
 
 use super::history::state_word;
 
 /// Maximum length of a status description on GitHub; other hosts allow more.
 const DESCRIPTION_CHARS_MAX: usize = 140;
+
+/// Maximum length of the key of a status on Bitbucket.
+const BITBUCKET_KEY_CHARS_MAX: usize = 40;
 
 /// Maximum problems in a webhook; the note on the commit lists all of them.
 const PROBLEMS_MAX: usize = 20;
@@ -32,6 +36,7 @@ pub fn notice(
 ) -> NotificationRequest {
     let status = format!("/statuses/{}", notice.commit.id);
     let description = described(notice);
+    let context = context_of(context, &notice.commit);
     let (path, body) = match kind {
         NoticeKind::Github => {
             let state = github(notice.state);
@@ -49,7 +54,7 @@ pub fn notice(
         }
         NoticeKind::Bitbucket => {
             let body = json!({
-                "state": bitbucket(notice.state), "key": context, "name": context,
+                "state": bitbucket(notice.state), "key": bitbucket_key(&context), "name": context,
                 "description": description, "url": bitbucket_page(view, notice),
             });
             (format!("/commit/{}/statuses/build", notice.commit.id), body)
@@ -65,6 +70,20 @@ pub fn notice(
         NoticeKind::Slack => (String::new(), json!({ "text": line(view, notice) })),
     };
     NotificationRequest { path, body: body.to_string() }
+}
+
+/// Each source and unit has a status of its own on a commit.
+fn context_of(context: &str, commit: &CommitName) -> String {
+    if commit.is_main() { context.to_owned() } else { format!("{context}/{}", commit.source) }
+}
+
+/// A context that is too long ends with its hash.
+fn bitbucket_key(context: &str) -> String {
+    if context.chars().count() <= BITBUCKET_KEY_CHARS_MAX {
+        return context.to_owned();
+    }
+    let hash = format!("-{:016x}", model::fnv1a(context.as_bytes()));
+    context.chars().take(BITBUCKET_KEY_CHARS_MAX - hash.len()).collect::<String>() + &hash
 }
 
 /// The ID of a notification. It is the same for every attempt of one delivery, whichever server is
@@ -111,7 +130,8 @@ fn bitbucket(state: CommitState) -> &'static str {
 
 /// The link that Bitbucket requires in a status: the commit's page.
 fn bitbucket_page(view: &View, notice: &Notice) -> String {
-    let url = view.get::<GitSource>("", MAIN_SOURCE).map_or("", |source| &source.spec.url);
+    let url =
+        view.get::<GitSource>("", &notice.commit.source).map_or("", |source| &source.spec.url);
     let path = url.splitn(4, '/').nth(3).unwrap_or_default().trim_end_matches('/');
     format!("https://bitbucket.org/{}/commits/{}", path.trim_end_matches(".git"), notice.commit.id)
 }

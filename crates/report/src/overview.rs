@@ -25,7 +25,11 @@ pub struct Overview {
     pub namespace: Option<String>,
     /// The status of the cluster.
     pub status: ClusterStatus,
-    /// The newest commits of the main source, the newest first.
+    /// The source of `commits`, and of the commit in `status`: the only source of the namespace, or
+    /// else `main`.
+    #[serde(default)]
+    pub source: String,
+    /// The newest commits of that source, the newest first.
     pub commits: Vec<CommitLine>,
     /// The workloads that no other object controls, excluding mainstay's own components, sorted by
     /// kind and name.
@@ -51,6 +55,7 @@ pub fn overview(view: &View, log: LogFacts) -> Overview {
     let line = |object| HealthLine::of(view, object);
     Overview {
         namespace: None,
+        source: MAIN_SOURCE.to_owned(),
         at: String::new(),
         status: status(view, log),
         commits: history(view, MAIN_SOURCE).into_iter().take(COMMITS_MAX).collect(),

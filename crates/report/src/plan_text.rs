@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use model::{CommitId, text::count_of};
 
-use super::diff::{FieldChange, ObjectLine, PlanReport};
+use super::{
+    branches::PlanVerdict,
+    diff::{FieldChange, ObjectLine, PlanReport},
+};
 
 /// Maximum size of a plan note in bytes. Git hosts show a note in full; beyond this size, `mainstay
 /// plan` is easier to read.
@@ -103,6 +106,16 @@ pub fn unmergeable(files: &[String], base: &CommitId, cluster: &str) -> String {
     let files: String =
         files.iter().map(|file| format!("{file}: modified on both sides\n")).collect();
     bounded(format!("Would conflict\n\n{files}"), base, cluster)
+}
+
+/// The verdict in the first line of a note, in the words of any release.
+pub fn verdict_of_note(note: &str) -> Option<PlanVerdict> {
+    match note.lines().next()?.split(':').next()? {
+        "Would be accepted" | "Would be admitted" => Some(PlanVerdict::Accepted),
+        "Would be rejected" | "Would be refused" => Some(PlanVerdict::Rejected),
+        "Would conflict" => Some(PlanVerdict::Conflict),
+        _ => None,
+    }
 }
 
 fn bounded(mut text: String, base: &CommitId, cluster: &str) -> String {

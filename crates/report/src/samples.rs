@@ -10,13 +10,11 @@ use k8s_openapi::{
     },
     apimachinery::pkg::api::resource::Quantity as QuantityText,
 };
-use kinds::{Commit, CommitState, CommitTally, GitSource};
 use model::{Object, Quantity, Timestamp};
-use state::{MAIN_SOURCE, View};
+use state::View;
 
 use super::{
-    cluster::{is_not_run, newest_commit, running},
-    history::state_word,
+    commit_samples,
     metrics::{Metric, metric},
     unhealthy::{faults_at, unhealthy},
     workload_samples,
@@ -79,7 +77,7 @@ pub fn samples(view: &View, now: Timestamp) -> Vec<Sample> {
         Sample::new("mainstay_state_bytes", &[], number(view.bytes())),
         Sample::new("mainstay_state_revision", &[], number(view.revision().0)),
     ];
-    commits(view, now, &mut out);
+    commit_samples::add(view, now, &mut out);
     objects(view, &mut out);
     view.list::<Namespace>(None).for_each(|(object, _)| namespace(object, &mut out));
     view.list::<Node>(None).for_each(|(_, node)| of_node(node, &mut out));
@@ -110,117 +108,6 @@ pub(super) fn number(n: u64) -> f64 {
 
 pub(super) fn flag(on: bool) -> f64 {
     if on { 1.0 } else { 0.0 }
-}
-
-fn commits(view: &View, now: Timestamp, out: &mut Vec<Sample>) {
-    let newest = newest_commit(view);
-    let states = [
-        CommitState::Admitted,
-        CommitState::Progressing,
-        CommitState::Healthy,
-        CommitState::Degraded,
-        CommitState::Refused,
-        CommitState::Held,
-    ];
-    for state in states {
-        let on = newest.is_some_and(|c| c.status.state == state);
-        out.push(Sample::new("mainstay_commit_state", &[state_word(state)], flag(on)));
-    }
-    let problems = newest.map_or(0, |c| c.status.problems.len());
-    out.push(Sample::new("mainstay_commit_problems", &[], number(problems as u64)));
-    if let Some(head) = view.head() {
-        out.push(Sample::new("mainstay_commit_info", &[head.commit.as_str()], 1.0));
-    }
-    if let Some(commit) = running(view) {
-        lag(commit, now, out);
-    }
-    reverts(view, out);
-    crate::canary_samples::samples(view, out);
-    crate::deployments::samples(view, out);
-    out.push(Sample::new("mainstay_divergence_commits", &[], number(divergence(view))));
-    let lag = super::files::unexported(view);
-    out.push(Sample::new("mainstay_export_lag_revisions", &[], number(lag)));
-    let waiting = view.outbox().count() as u64;
-    out.push(Sample::new("mainstay_export_outbox_items", &[], number(waiting)));
-    for (source, head) in view.heads() {
-        let head = view.commit_of(source, &head.commit);
-        let unpushed = head.and_then(|head| head.status.unpushed.as_ref());
-        let count = number(unpushed.map_or(0, |unpushed| unpushed.commits.len() as u64));
-        out.push(Sample::new("mainstay_source_unpushed_commits", &[source], count));
-    }
-    for (name, blocked) in super::rollbacks::pending(view) {
-        let labels = [name.source.as_str(), name.id.short(), &blocked.object];
-        out.push(Sample::new("mainstay_rollback_blocked", &labels, flag(true)));
-    }
-    // Units have no remote of their own: their source shows whether the remote is reachable.
-    let sources = view.list::<GitSource>(None).filter(|(_, source)| source.parent().is_none());
-    for (object, source) in sources {
-        let ready = source.status.conditions.iter().find(|c| c.type_ == "SourceReady");
-        let ready = ready.is_some_and(|c| c.status == "True");
-        out.push(Sample::new("mainstay_source_ready", &[&object.key().name], flag(ready)));
-    }
-    let main = view.get::<GitSource>("", state::MAIN_SOURCE).into_iter();
-    let has_failed =
-        main.flat_map(|one| &one.status.conditions).any(|c| c.type_ == "RecoveryRecordPushed");
-    out.push(Sample::new("mainstay_recovery_record_push_failed", &[], flag(has_failed)));
-}
-
-/// The usual reasons for a rollback: reported as 0 before the first rollback, so that a rise is
-/// seen.
-const REVERT_REASONS: [&str; 2] = ["DeadlineExceeded", "ProgressDeadlineExceeded"];
-
-/// How many commits were rolled back, for each reason.
-fn reverts(view: &View, out: &mut Vec<Sample>) {
-    let mut counts = BTreeMap::from(REVERT_REASONS.map(|reason| (reason, 0)));
-    let tally = tally(view.list::<Commit>(None).map(|(_, commit)| commit));
-    counts.extend(tally.failed.iter().map(|(reason, count)| (reason.as_str(), *count)));
-    for (reason, count) in counts {
-        out.push(Sample::new("mainstay_reverts_total", &[reason], number(count)));
-    }
-}
-
-/// Counts finished commits, including older ones that are no longer in State.
-pub(super) fn tally<'a>(commits: impl Iterator<Item = &'a Commit>) -> CommitTally {
-    let mut tally = CommitTally::default();
-    commits.for_each(|commit| tally.add(&commit.status));
-    tally
-}
-
-/// The duration of each stage; for the stage that the commit is in, the duration so far.
-fn lag(commit: &Commit, now: Timestamp, out: &mut Vec<Sample>) {
-    let timings = &commit.status.timings;
-    let committed = (commit.spec.committed_at > 0).then_some(commit.spec.committed_at);
-    let ended = timings.healthy_at.or(timings.failed_at).or(Some(now.0));
-    // A commit that was healthy before these times were recorded has no value for them.
-    let so_far = |at: Option<i64>| at.or(ended.filter(|_| timings.healthy_at.is_none()));
-    let stages = [
-        ("seen", committed, timings.seen_at),
-        ("admitted", timings.seen_at, timings.admitted_at),
-        ("scheduled", timings.admitted_at, so_far(timings.scheduled_at)),
-        ("running", timings.scheduled_at, so_far(timings.running_at)),
-        ("healthy", timings.admitted_at, ended),
-    ];
-    for (stage, start, end) in stages {
-        if let (Some(start), Some(end)) = (start, end) {
-            let seconds = Timestamp(end).since(Timestamp(start)).as_secs_f64();
-            out.push(Sample::new("mainstay_commit_lag_seconds", &[stage], seconds));
-        }
-    }
-}
-
-/// How many commits were seen after the applied commit. These are rejected, held or failed, since
-/// any other newer commit would be the head.
-fn divergence(view: &View) -> u64 {
-    let Some(newest) = newest_commit(view) else { return 0 };
-    if !is_not_run(newest) {
-        return 0;
-    }
-    let since = view.head().map_or(i64::MIN, |head| head.at.0);
-    let commits = view.commits_of(MAIN_SOURCE).filter(|(.., c)| {
-        is_not_run(c)
-            && c.status.timings.seen_at.or(c.status.timings.failed_at).is_some_and(|at| at > since)
-    });
-    (commits.count() as u64).max(1)
 }
 
 fn objects(view: &View, out: &mut Vec<Sample>) {

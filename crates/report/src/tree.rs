@@ -45,6 +45,12 @@ pub struct TreeNode {
     pub settled: bool,
     /// The state of the object: `2/2 Available`.
     pub says: String,
+    /// The state of the object in one word: `Available`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub state: String,
+    /// Whether something is wrong. An object that is neither settled nor faulty only needs time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub faulty: bool,
     /// The source of the object. Absent for the main source and for objects created by the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
@@ -110,6 +116,8 @@ fn node(view: &View, object: &Object, depth: usize) -> TreeNode {
         object: object.key().to_string(),
         settled: health.settled,
         says: parts.join(" "),
+        faulty: health.is_faulty,
+        state: health.reason,
         node: object.view::<Pod>().and_then(|pod| pod.spec.as_ref()?.node_name.clone()),
         children: children.filter(lives).collect(),
         ..TreeNode::default()

@@ -11,6 +11,7 @@ use state::View;
 use super::{
     cluster::{running_of, short},
     commit_message::reason_beside,
+    crashes::{self, Crash},
     deletions::PendingDeletion,
     history::state_word,
     unhealthy::{HealthLine, unhealthy},
@@ -55,6 +56,9 @@ pub struct WaitReport {
     /// each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deletions: Vec<String>,
+    /// For a failed rollout: the containers that crashed, with their last output.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crashes: Vec<Crash>,
 }
 
 /// The state of a wait for `commit`. `carrier` is the later commit with which it was applied, if it
@@ -108,6 +112,9 @@ pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -
     if report.outcome != WaitOutcome::Healthy && head.is_some() {
         report.waiting = unsettled(view, &commit.source);
     }
+    if report.outcome == WaitOutcome::Failed {
+        report.crashes = crashes_of(view, commit, &report);
+    }
     if report.outcome == WaitOutcome::Healthy {
         report.deletions = crate::deletions::of_source(view, &commit.source);
         report.deletions.truncate(LINES_MAX);
@@ -116,10 +123,21 @@ pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -
     report
 }
 
-/// A workload of a source that is down.
+/// The crashes during the rollout of the commit that decided a report.
+fn crashes_of(view: &View, commit: &CommitName, report: &WaitReport) -> Vec<Crash> {
+    let by = report.by.as_deref().and_then(CommitId::parse);
+    let failure = by.and_then(|by| view.commit_of(&commit.source, &by)?.status.failure.as_ref());
+    failure.map(|failure| crashes::split(&failure.evidence).0).unwrap_or_default()
+}
+
+/// A workload of a source that is down, and was not before the applied commit.
 fn first_down(view: &View, source: &str) -> Option<HealthLine> {
+    let head = running_of(view, source)?;
     let is_own = |object: &Object| {
-        view.origin_in(source, object.key()).is_some() && !view.is_hook(object.key())
+        let key = object.key();
+        view.origin_in(source, key).is_some()
+            && !view.is_hook(key)
+            && !head.status.is_earlier_fault(key)
     };
     unhealthy(view, is_own).into_iter().find(HealthLine::is_down)
 }
@@ -208,7 +226,11 @@ pub fn wait_on_rollout(
     if outcome != WaitOutcome::Failed {
         report.problems = Vec::new();
     }
-    WaitReport { commit: commit.id.to_string(), ..report }
+    WaitReport {
+        commit: commit.id.to_string(),
+        crashes: crashes_of(view, commit, &report),
+        ..report
+    }
 }
 
 /// Whether a commit was rejected or did not become healthy within its deadline. A revert that
@@ -267,7 +289,9 @@ fn unfinished(view: &View, name: &CommitName, only_own: bool) -> Option<(WaitOut
     let status = &view.commit(name)?.status;
     let restarting = status.rollout.iter().flat_map(|rollout| &rollout.not_restarted);
     let custom = view.origins_in(&name.source).filter(|(key, origin)| {
-        health::is_custom(&key.kind) && (!only_own || origin.commit == name.id)
+        health::is_custom(&key.kind)
+            && !status.is_earlier_fault(key)
+            && (!only_own || origin.commit == name.id)
     });
     let keys = restarting
         .filter_map(|path| Key::parse(path).ok())
@@ -317,10 +341,6 @@ fn why_unknown(view: &View, commit: &CommitName) -> String {
     let failing = conditions.find(|c| c.type_ == "SourceReady" && c.status == "False");
     let id = commit.id.short();
     match failing {
-        Some(c) if c.reason == "WebhookFailed" => format!(
-            "{id} is not applied yet, because the source waits for a webhook: {}",
-            c.message
-        ),
         Some(c) => format!(
             "{id} has not been seen at the source yet, which cannot be synced: {}",
             c.message

@@ -17,7 +17,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::View;
 
-use super::{claims::replaced_data, cluster::short, files::pod_line, history::state_word};
+use super::{
+    claims::replaced_data,
+    cluster::short,
+    files::{PodLine, pod_line},
+    history::state_word,
+};
 
 /// Maximum pods explained per workload; the others can be queried with their own `why`.
 const PODS_MAX: usize = 20;
@@ -41,6 +46,18 @@ pub struct WhyStep {
     pub name: String,
     /// The state of the subject, and the reason.
     pub says: String,
+    /// For an object: its state in one word.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<String>,
+    /// For a pod: its summary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<PodLine>,
+    /// For the commit: its source or unit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// For the commit: the Helm release of the object, as `namespace/name`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<String>,
 }
 
 /// Whether one node fits a pod, and if not, the reason; `schedule` computes both.
@@ -125,7 +142,7 @@ fn runtime_state(object: &Object) -> Vec<WhyStep> {
 }
 
 pub(super) fn step(what: &str, name: impl Into<String>, says: impl Into<String>) -> WhyStep {
-    WhyStep { what: what.to_owned(), name: name.into(), says: says.into() }
+    WhyStep { what: what.to_owned(), name: name.into(), says: says.into(), ..WhyStep::default() }
 }
 
 pub(super) fn name(object: &Object) -> String {
@@ -140,7 +157,7 @@ fn about(view: &View, object: &Object) -> WhyStep {
     let message =
         if health.message.is_empty() { String::new() } else { format!(": {}", health.message) };
     let says = format!("{} {}{message}", health.ratio(), health.reason);
-    step(&object.key().kind.kind, name(object), says)
+    WhyStep { state: Some(health.reason), ..step(&object.key().kind.kind, name(object), says) }
 }
 
 fn about_pod(
@@ -153,7 +170,7 @@ fn about_pod(
     let containers = pod.status.iter().flat_map(|s| s.container_statuses.iter().flatten());
     steps.extend(containers.map(|c| step("container", &c.name, container(c))));
     let line = pod_line(pod);
-    let mut says = line.state;
+    let mut says = line.state.clone();
     if let Some(node) = &line.node {
         says += &format!(" on {node}");
     }
@@ -163,7 +180,11 @@ fn about_pod(
     if !line.message.is_empty() {
         says += &format!(": {}", line.message);
     }
-    steps.push(step("Pod", name(object), says));
+    steps.push(WhyStep {
+        state: Some(line.state.clone()),
+        pod: Some(line.clone()),
+        ..step("Pod", name(object), says)
+    });
     steps.extend(
         replica(object)
             .filter(|step| line.message.is_empty() || !step.says.contains(&line.message)),
@@ -327,5 +348,9 @@ pub(super) fn origin(view: &View, object: &Object, steps: &mut Vec<WhyStep>) {
         ),
         None => "the commit that last changed it".to_owned(),
     };
-    steps.push(step("commit", short(origin.commit.as_str()), says));
+    steps.push(WhyStep {
+        source: Some(origin.source.to_string()),
+        release: kinds::helm::release_of(object).map(str::to_owned),
+        ..step("commit", short(origin.commit.as_str()), says)
+    });
 }

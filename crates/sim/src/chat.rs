@@ -31,7 +31,7 @@ pub(super) struct Chat {
 impl Chat {
     /// The chat as a server knows it.
     pub(super) fn hearer(&self) -> NotificationReceiver {
-        NotificationReceiver { name: NAME.to_owned(), kind: NoticeKind::Slack }
+        NotificationReceiver { name: NAME.to_owned(), kind: NoticeKind::Slack, sources: Vec::new() }
     }
 
     /// Receives a notification. Returns whether it is new, and fails if the sender gets no

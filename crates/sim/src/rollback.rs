@@ -193,11 +193,14 @@ impl World {
                 unpushed::postponed(&view, name, push, unpushed::BRANCH_NOT_RUNNING)
             }
             Err(PROTECTED) => {
-                if let Some(branch) = &push.proposal {
-                    self.repository.proposed.entry(branch.clone()).or_insert(push.commit.clone());
-                    self.story.tell(self.now, "propose", push.commit.short());
+                let branch = self.repository.proposed.entry(push.proposal.clone());
+                if push.has_revert {
+                    branch.or_insert(push.commit.clone());
+                } else {
+                    branch.insert_entry(push.commit.clone());
                 }
-                unpushed::rejected(&view, name, push, PROTECTED, push.proposal.as_deref())
+                self.story.tell(self.now, "propose", push.commit.short());
+                unpushed::rejected(&view, name, push, PROTECTED, Some(&push.proposal))
             }
             Ok(Delivery::Unconfirmed) | Err(_) => {
                 unpushed::postponed(&view, name, push, UNREACHABLE)
@@ -211,7 +214,7 @@ impl World {
 
     /// Pushes a second revert of the same failure, as an injected defect.
     fn revert_again(&mut self, view: &View, source: &str, push: &PendingPush) {
-        if push.proposal.is_some() && self.repository.tip.as_ref() == Some(&push.commit) {
+        if push.has_revert && self.repository.tip.as_ref() == Some(&push.commit) {
             let mut mirror = Mirror { world: self, view, source };
             self.repository.tip = mirror.recommit(&push.commit, &push.commit, &push.commit).ok();
         }

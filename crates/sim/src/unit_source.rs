@@ -7,13 +7,14 @@ use std::{
 
 use delivery::{
     admit::is_news,
+    unit_settings::{self, UnitSettings},
     units,
     units::{SourceDirectory, Tip},
     unpushed,
 };
 use kinds::{GitSource, GitSourceSpec};
-use leader::{DueUnit, UnitFiles, UnitsRound, UnitsWork};
-use model::{CommitId, Key};
+use leader::{SyncCause, SyncNeed, UnitFiles, UnitOutcome, UnitScheduler, UnitWork, Verdict};
+use model::CommitId;
 use render::Layout;
 use state::View;
 
@@ -37,29 +38,26 @@ impl World {
         let trailers =
             self.for_source(&view, source, |git| delivery::trailers::of_units(git, &tip));
         tip.trailers = trailers.map_err(not_recorded)?;
-        let mut round = UnitsRound::new(source, tip.clone());
-        let mut failed = None;
+        // Each poll runs the scheduler until it is idle, as a new leader would.
+        let (mut scheduler, now) = (UnitScheduler::new(source), self.clocks().now);
+        let planned = units::plan(&view, source, &tip, now, now).map_err(not_recorded)?;
+        for command in planned.commands {
+            self.record(vec![command]).map_err(not_recorded)?;
+        }
+        let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
+        let mut files = UnitTrees { repository: &self.repository, view: &view, tip: &tip };
+        let concerned = leader::concerns(&view, source, &tip, &mut files, now);
+        scheduler.set_tip(&view, &tip, now, planned.problems, concerned, BTreeSet::new());
         loop {
             let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
-            let work = round.next(&view, self.clocks().now).map_err(not_recorded)?;
-            match work {
-                None => return failed.map_or(Ok(()), Err),
-                Some(UnitsWork::Propose(command)) => {
-                    self.record(vec![command]).map_err(not_recorded)?;
+            match scheduler.next(&view, now).map_err(not_recorded)? {
+                None => return Ok(()),
+                Some(UnitWork::Propose(command)) => {
+                    self.record(vec![command]).map_err(not_recorded)?
                 }
-                Some(UnitsWork::Compare) => {
-                    let mut files =
-                        UnitTrees { repository: &self.repository, view: &view, tip: &tip };
-                    let clock = self.clocks().now;
-                    let due = leader::concerns(&view, source, &tip, true, &mut files, clock);
-                    let claims = self.claims(&view, &tip.commit, &due);
-                    round.set_due(due, claims);
-                }
-                Some(UnitsWork::Sync { unit, taken }) => {
-                    if let Err(error) = self.judge(&unit, &tip.commit, &taken) {
-                        round.failed();
-                        failed = Some(error);
-                    }
+                Some(UnitWork::Sync(unit, cause)) => {
+                    let outcome = self.sync_unit(&mut scheduler, &unit, cause, &tip)?;
+                    scheduler.finished(&unit, outcome, now);
                 }
             }
         }
@@ -83,6 +81,11 @@ impl World {
                 folder.names.extend(Layout::names_of(&path, &bytes));
             }
         }
+        for (name, folder) in &mut folders {
+            let path = format!("{}/{}", spec.path_of(name), unit_settings::FILE);
+            folder.settings =
+                tree.get(&path).map(|bytes| UnitSettings::parse(&path, bytes)).unwrap_or_default();
+        }
         Some(Tip {
             commit: commit.clone(),
             folders: folders.into_iter().map(|(name, folder)| (name, Arc::new(folder))).collect(),
@@ -92,44 +95,44 @@ impl World {
         })
     }
 
-    /// The objects of other units that each unit claims.
-    fn claims(
+    fn sync_unit(
         &mut self,
-        view: &View,
-        tip: &CommitId,
-        due: &[DueUnit],
-    ) -> BTreeMap<String, BTreeSet<Key>> {
-        let names: BTreeSet<String> = due.iter().map(|unit| unit.name.clone()).collect();
-        let claims = |name: &String| {
-            let candidate = self.take(name, tip, view, &Reading::New)?;
-            Some((name.clone(), units::claims(view, &candidate, &names)?))
-        };
-        names.iter().filter_map(claims).collect()
-    }
-
-    fn judge(
-        &mut self,
-        unit: &DueUnit,
-        tip: &CommitId,
-        taken: &BTreeSet<Key>,
-    ) -> Result<(), PollError> {
-        self.confirm_pushed(&unit.name, tip)?;
+        scheduler: &mut UnitScheduler,
+        name: &str,
+        cause: SyncCause,
+        tip: &Tip,
+    ) -> Result<UnitOutcome, PollError> {
+        self.confirm_pushed(name, &tip.commit)?;
         let view = &self.view().ok_or_else(|| not_recorded("leadership lost"))?;
-        let is_base = unpushed::of(view, &unit.name).is_some_and(|all| all.base == tip.as_str());
-        if is_base && !is_news(view, &unit.name, tip, self.clocks().now) {
-            return Ok(());
-        }
-        let Some(dropped) = self.rebase(&unit.name, tip)? else { return Ok(()) };
-        let Some(mut candidate) = self.take(&unit.name, tip, view, &Reading::New) else {
-            return Ok(());
+        let (now, Some(unit)) = (self.clocks().now, view.get::<GitSource>("", name)) else {
+            return Ok(UnitOutcome::Recorded);
         };
-        units::hand_over(&mut candidate, taken);
-        candidate.dropped = dropped;
-        self.continue_previous(view, &mut candidate);
-        match units::is_known(view, &candidate, unit.is_precaution) {
-            true => Ok(()),
-            false => self.settle_candidate(view, candidate, Vec::new()).map(drop),
+        let mut files = UnitTrees { repository: &self.repository, view, tip };
+        let need = cause.raise(leader::sync_need(view, name, unit, tip, &mut files, now));
+        let is_base = unpushed::of(view, name).is_some_and(|all| all.base == tip.commit.as_str());
+        if need == SyncNeed::No || is_base && !is_news(view, name, &tip.commit, now) {
+            return Ok(UnitOutcome::Recorded);
         }
+        let Some(dropped) = self.rebase(name, &tip.commit)? else {
+            return Ok(UnitOutcome::Applied);
+        };
+        let Some(mut candidate) = self.take(name, &tip.commit, view, &Reading::New) else {
+            return Ok(UnitOutcome::Recorded);
+        };
+        (candidate.dropped, candidate.is_repeat) = (dropped, need == SyncNeed::Maybe);
+        if scheduler.rendered(view, &mut candidate, tip.settings_problem(&unit.spec), now) {
+            return Ok(UnitOutcome::Postponed);
+        }
+        if units::is_known(view, &candidate, candidate.is_repeat) {
+            return Ok(UnitOutcome::Recorded);
+        }
+        self.continue_previous(view, &mut candidate);
+        let verdict = self.settle_candidate(view, candidate, Vec::new())?;
+        Ok(if verdict == Some(Verdict::Admitted) {
+            UnitOutcome::Applied
+        } else {
+            UnitOutcome::Recorded
+        })
     }
 }
 
@@ -145,7 +148,8 @@ impl UnitFiles for UnitTrees<'_> {
         let path = self.view.get::<GitSource>("", unit).map(|unit| &unit.spec.path);
         let files = |commit: &CommitId| {
             let tree = &self.repository.get(commit)?.tree;
-            Some((manifests(tree, path?), tree.get(render::IGNORE_FILE)))
+            let settings = tree.get(&format!("{}/{}", path?, unit_settings::FILE));
+            Some((manifests(tree, path?), settings, tree.get(render::IGNORE_FILE)))
         };
         files(earlier).is_some_and(|earlier| Some(earlier) == files(&self.tip.commit))
     }

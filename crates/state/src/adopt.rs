@@ -8,7 +8,7 @@ use smol_str::SmolStr;
 
 use super::{
     apply::{Context, State},
-    command::{Adopt, Base, DesiredObject, Expect, RUNTIME_FIELDS_SINCE, Refusal},
+    command::{Adopt, Base, DesiredObject, Expect, HANDOVER_SINCE, RUNTIME_FIELDS_SINCE, Refusal},
     merge::{Writer, is_built_in, is_recreated, wanted, wanted_with_runtime_fields},
     view::{Head, is_hook},
 };
@@ -89,7 +89,12 @@ impl State {
                 self.view.note_drift(&key);
             }
             for desired in part.upserts {
-                match self.view.claimed(&desired) {
+                let conflict = if context.version < HANDOVER_SINCE {
+                    self.view.claimed(&desired)
+                } else {
+                    self.view.ownership_conflict(&desired)
+                };
+                match conflict {
                     Some(problem) => problems.push(problem),
                     None => self.adopt_one(desired, &mut problems, context)?,
                 }

@@ -21,6 +21,9 @@ pub const LOG_VERSION: u16 = 7;
 /// From the first entry of this version on, a commit keeps the runtime fields of its objects.
 pub const RUNTIME_FIELDS_SINCE: u16 = 7;
 
+/// From the first entry of this version on, a source can hand an object over to another.
+pub(super) const HANDOVER_SINCE: u16 = 7;
+
 /// From the first entry of this version on, Services get addresses from all ServiceCIDRs, and
 /// their health check port together with their node ports.
 pub(super) const SERVICE_CIDRS_SINCE: u16 = 6;

@@ -117,7 +117,7 @@ impl Merger<'_> {
         }
         adopt.upserts.retain_mut(|desired| match self.desired(desired) {
             // The error to report is that another source owns the object, and `apply` reports it.
-            Err(_) if self.view.claimed(desired).is_some() => true,
+            Err(_) if self.view.ownership_conflict(desired).is_some() => true,
             Err(Refusal::Invalid { problems }) if self.is_final => {
                 let problems = problems.into_iter().map(|problem| desired.origin.locate(problem));
                 merged.problems.extend(problems);

@@ -436,11 +436,29 @@ impl View {
         }
         let message = format!(
             "{key} is already managed by source {} ({}); an object can belong to only one source, so remove it \
-             from one of them",
+             from one of them, or hand it over by adding the annotation {}: {source} there",
             other.source,
-            other.location()
+            other.location(),
+            kinds::HAND_OVER_TO
         );
-        Some(Problem { file: file.clone(), line: *line, message, ..Problem::default() })
+        let problem = Problem { file: file.clone(), line: *line, message, ..Problem::default() };
+        Some(problem.with_reason(model::ProblemReason::ManagedByOtherSource))
+    }
+
+    /// Whether an object's annotation hands it over to a source, or to the source of a unit.
+    pub fn is_handed_over(&self, object: &Object, to: &str) -> bool {
+        let parent = || self.get::<GitSource>("", to)?.parent();
+        let named = object.annotation(kinds::HAND_OVER_TO);
+        named.is_some_and(|named| named == to || parent() == Some(named))
+    }
+
+    /// As [`claimed`](Self::claimed), unless the owner hands the object over.
+    pub fn ownership_conflict(&self, desired: &DesiredObject) -> Option<Problem> {
+        let is_handed_over = || {
+            let live = self.object(desired.object.key());
+            live.is_some_and(|live| self.is_handed_over(live, &desired.origin.source))
+        };
+        self.claimed(desired).filter(|_| !is_handed_over())
     }
 
     /// Every object of one source, with its origin.

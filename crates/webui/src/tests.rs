@@ -9,7 +9,7 @@ use flate2::read::GzDecoder;
 use super::*;
 
 /// Most bytes of our files as they are sent. Libraries are loaded only by the views that need them.
-const SENT_BYTES_MAX: usize = 120 << 10;
+const SENT_BYTES_MAX: usize = 132 << 10;
 
 fn web() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("web")

@@ -2,104 +2,109 @@
 
 use std::path::{Path, PathBuf};
 
-use base64::{Engine, prelude::BASE64_STANDARD};
-use serde_json::Value;
+use kube::{
+    Config,
+    config::{AuthInfo, Kubeconfig},
+};
+use secrecy::ExposeSecret;
 
 use super::{
     Client,
-    login::{Credential, Login, Program},
+    login::{Credential, Login, Program, tls_of},
 };
-use crate::{
-    cli::{Error, daemon::machine::read_text},
-    pki,
-    pki::CertifiedKey,
-};
+use crate::{cli::Error, pki::Proxy};
 
-/// Several kubeconfig files, of which the first to define a name wins.
-struct Merged<'a>(Vec<(&'a Path, Value)>);
-
-impl<'a> Merged<'a> {
-    /// Reads the files. Of several, those that do not exist are skipped.
-    fn read(paths: &'a [PathBuf]) -> Result<Self, Error> {
-        let read = |path: &'a PathBuf| {
-            let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
-            let text = read_text(path).map_err(|e| wrong(e.to_string()))?;
-            Ok((path.as_path(), serde_yaml::from_str(&text).map_err(|e| wrong(e.to_string()))?))
-        };
-        let present = paths.iter().filter(|path| paths.len() == 1 || path.exists());
-        present.map(read).collect::<Result<_, _>>().map(Self)
-    }
-
-    fn current_context(&self) -> Option<&str> {
-        let mut names = self.0.iter().filter_map(|(_, file)| file["current-context"].as_str());
-        names.find(|name| !name.is_empty())
-    }
-
-    /// The context, cluster or user with a name, and the directory that its paths are relative to.
-    fn entry(&self, part: &str, name: &str) -> Result<(&Value, &'a Path), String> {
-        let found = self.0.iter().find_map(|(path, file)| {
-            let entries = file[format!("{part}s")].as_array()?;
-            let entry = entries.iter().find(|entry| entry["name"] == name)?;
-            Some((&entry[part], path.parent().unwrap_or(Path::new(""))))
-        });
-        found.ok_or_else(|| format!("{part} {name:?} not found"))
-    }
+/// Reads one file.
+pub(crate) fn read(path: &Path) -> Result<Kubeconfig, Error> {
+    let mut file = Kubeconfig::read_from(path).map_err(|error| {
+        let cause =
+            std::error::Error::source(&error).map_or(error.to_string(), ToString::to_string);
+        // Further lines quote the file, which has keys and tokens.
+        Error::yours(format!("{}: {}", path.display(), cause.lines().next().unwrap_or_default()))
+    })?;
+    file.current_context.take_if(|name| name.is_empty());
+    Ok(file)
 }
 
-/// The client for a context, by default the current one.
+/// The client for a context, by default the current one. Of several files, those that do not exist
+/// are skipped, and the first to define a name wins.
 pub(super) fn client(paths: &[PathBuf], context: Option<&str>) -> Result<Client, Error> {
     let shown: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
     let wrong = |e: String| Error::yours(format!("{}: {e}", shown.join(":")));
-    let files = Merged::read(paths)?;
-    let name = context.or_else(|| files.current_context()).ok_or_else(|| {
-        wrong("current-context is not set".to_owned()).hint("choose one with --context")
+    let mut merged = Kubeconfig::default();
+    for path in paths.iter().filter(|path| paths.len() == 1 || path.exists()) {
+        merged = merged.merge(read(path)?).map_err(|e| wrong(e.to_string()))?;
+    }
+    let name =
+        context.or(merged.current_context.as_deref()).map(str::to_owned).ok_or_else(|| {
+            wrong("current-context is not set".to_owned()).hint("choose one with --context")
+        })?;
+    let context =
+        merged.contexts.iter().find(|one| one.name == name).and_then(|one| one.context.clone());
+    let context = context.ok_or_else(|| {
+        wrong(format!("context {name:?} not found"))
+            .hint("list the contexts with `kubectl config get-contexts`")
     })?;
-    let (context, _) = files
-        .entry("context", name)
-        .map_err(|e| wrong(e).hint("list the contexts with `kubectl config get-contexts`"))?;
-    let named = |part: &str| files.entry(part, context[part].as_str().unwrap_or_default());
-    let (cluster, cluster_dir) = named("cluster").map_err(&wrong)?;
-    let (user, user_dir) = named("user").map_err(&wrong)?;
-    let ca = pem(cluster, "certificate-authority", cluster_dir).map_err(&wrong)?;
-    let ca = ca.ok_or_else(|| wrong("the cluster has no certificate-authority-data".to_owned()))?;
-    let server = cluster["server"].as_str().unwrap_or_default();
-    let login = login(user, user_dir, server, &ca).map_err(&wrong)?;
-    let mut client = Client::new(server, login).map_err(wrong)?;
-    client.namespace = context["namespace"].as_str().filter(|n| !n.is_empty()).map(str::to_owned);
+    let cluster = merged.clusters.iter().find(|one| one.name == context.cluster);
+    let proxy =
+        cluster.and_then(|one| set(one.cluster.as_ref()?.proxy_url.as_deref())).map(|url| {
+            Proxy::parse(url).ok_or_else(|| {
+                wrong("proxy-url: only http://[user:password@]host:port is supported".to_owned())
+            })
+        });
+    merged.current_context = Some(name);
+    let mut config = Config::try_from(merged).map_err(|e| wrong(e.to_string()))?;
+    let user = std::mem::take(&mut config.auth_info);
+    let mut client =
+        Client::new(&config.cluster_url.to_string(), login(&config, user).map_err(&wrong)?)
+            .map_err(&wrong)?;
+    client.route.proxy = proxy.transpose()?;
+    client.route.server_name = config.tls_server_name.filter(|name| !name.is_empty());
+    client.namespace = context.namespace.filter(|name| !name.is_empty());
     Ok(client)
 }
 
-fn login(user: &Value, dir: &Path, server: &str, ca: &str) -> Result<Login, String> {
-    if user["as"].as_str().is_some_and(|name| !name.is_empty()) {
+/// A field that is not empty: kubectl treats an empty one as absent.
+fn set(field: Option<&str>) -> Option<&str> {
+    field.filter(|text| !text.is_empty())
+}
+
+/// As [`set`], for a path that was resolved against the directory of its file.
+fn set_path(field: Option<String>) -> Option<String> {
+    field.filter(|path| !path.is_empty() && !path.ends_with('/'))
+}
+
+/// The credentials of a user, in kubectl's order: `tokenFile`, `token`, a certificate alone, a
+/// plugin.
+fn login(cluster: &Config, user: AuthInfo) -> Result<Login, String> {
+    if set(user.impersonate.as_deref()).is_some() {
         // Ignoring the field would give the command more permissions than the user expects.
         return Err("impersonation (user.as) is not supported: use another context".to_owned());
     }
-    let certificate = pem(user, "client-certificate", dir)?.zip(pem(user, "client-key", dir)?);
-    let issued = certificate.map(|(certificate, key)| CertifiedKey { certificate, key });
-    let tls = pki::client_of(ca, issued.as_ref(), b"http/1.1").map_err(|e| e.to_string())?;
-    let token = user["token"].as_str().or(user["auth-provider"]["config"]["id-token"].as_str());
-    if issued.is_some() || token.is_some() {
+    let identity = AuthInfo {
+        client_certificate: set_path(user.client_certificate),
+        client_certificate_data: user.client_certificate_data.filter(|data| !data.is_empty()),
+        client_key: set_path(user.client_key),
+        client_key_data: user.client_key_data.filter(|data| !data.expose_secret().is_empty()),
+        ..AuthInfo::default()
+    };
+    let has_certificate =
+        identity.client_certificate.is_some() || identity.client_certificate_data.is_some();
+    let tls = tls_of(cluster, identity)?;
+    let provided = || set(user.auth_provider.as_ref()?.config.get("id-token").map(String::as_str));
+    let token = set(user.token.as_ref().map(ExposeSecret::expose_secret)).or_else(provided);
+    // kubectl falls back to `token` while the file cannot be read.
+    if let Some(path) =
+        set_path(user.token_file).map(PathBuf::from).filter(|path| token.is_none() || path.exists())
+    {
+        Ok(Login::File { tls, path })
+    } else if has_certificate || token.is_some() {
         Credential::new(tls, token).map(Login::Fixed)
-    } else if let Some(path) = user["tokenFile"].as_str() {
-        Ok(Login::File { tls, path: dir.join(path) })
-    } else if user["exec"].is_object() {
-        let config = serde_json::from_value(user["exec"].clone());
-        let config = config.map_err(|e| format!("invalid user.exec: {e}"))?;
-        Ok(Login::Program(Box::new(Program::new(config, dir, server, ca))))
+    } else if let Some(config) = user.exec {
+        Program::new(config, cluster.clone()).map(|program| Login::Program(Box::new(program)))
     } else {
         Err("the user has no client certificate, token or exec credential plugin".to_owned())
     }
-}
-
-/// Reads a PEM field of a kubeconfig, either inline or from a referenced file.
-fn pem(of: &Value, name: &str, folder: &Path) -> Result<Option<String>, String> {
-    if let Some(data) = of[format!("{name}-data")].as_str() {
-        let bytes = BASE64_STANDARD.decode(data).map_err(|e| format!("{name}-data: {e}"))?;
-        return String::from_utf8(bytes).map(Some).map_err(|e| format!("{name}-data: {e}"));
-    }
-    let Some(path) = of[name].as_str().map(|path| folder.join(path)) else { return Ok(None) };
-    let text = read_text(&path);
-    text.map(Some).map_err(|e| format!("{name}: {}: {e}", path.display()))
 }
 
 #[cfg(test)]
@@ -111,10 +116,50 @@ mod tests {
         http::{HeaderMap, StatusCode},
         routing::get,
     };
-    use serde_json::json;
+    use base64::{Engine, prelude::BASE64_STANDARD};
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::{cli::client::tests::SourceDirectory, pki::KeyFiles};
+
+    fn client_for(dir: &Path, cluster: &Value, user: &Value) -> Client {
+        let config = json!({
+            "current-context": "a", "contexts": [{ "name": "a", "context": { "cluster": "c", "user": "u" } }],
+            "clusters": [{ "name": "c", "cluster": cluster }], "users": [{ "name": "u", "user": user }],
+        });
+        std::fs::write(dir.join("config"), config.to_string()).unwrap();
+        client(&[dir.join("config")], None).unwrap()
+    }
+
+    #[tokio::test]
+    async fn requests_take_the_path_of_the_server_and_its_proxy() {
+        use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+        let folder = SourceDirectory::new();
+        let routes = Router::new().route("/clusters/one/who", get(async || "true"));
+        let (address, _serving) = folder.serve(routes).await;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let cluster = json!({
+            "server": "https://gateway.invalid/clusters/one/", "tls-server-name": "127.0.0.1",
+            "proxy-url": format!("http://{}", listener.local_addr().unwrap()),
+            "certificate-authority-data": BASE64_STANDARD.encode(KeyFiles::new(folder.dir.path().join("pki")).ca_certificate().unwrap()),
+        });
+        let proxy = async {
+            let (mut stream, mut head) =
+                (BufReader::new(listener.accept().await.unwrap().0), String::new());
+            while !head.ends_with("\r\n\r\n") {
+                stream.read_line(&mut head).await.unwrap();
+            }
+            assert!(head.starts_with("CONNECT gateway.invalid:443 "), "{head}");
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            let mut server = tokio::net::TcpStream::connect(address).await.unwrap();
+            tokio::io::copy_bidirectional(&mut stream, &mut server).await.ok();
+        };
+
+        let client = client_for(folder.dir.path(), &cluster, &json!({ "token": "abc" }));
+        let (answer, ()) = tokio::join!(client.get::<bool>("/who"), proxy);
+
+        assert!(answer.unwrap());
+    }
 
     #[tokio::test]
     async fn kubeconfig_authenticates_by_certificate_or_token() {
@@ -149,13 +194,19 @@ mod tests {
         let Err(error) = client(json!({})) else { panic!("nobody is named") };
         assert!(error.message.ends_with("no client certificate, token or exec credential plugin"));
         let Err(error) = client(json!({ "exec": {} })) else { panic!("no program is named") };
-        assert!(
-            error.message.ends_with("invalid user.exec: missing field `apiVersion`"),
-            "{error}"
-        );
+        assert!(error.message.ends_with("user.exec requires apiVersion and command"), "{error}");
+        let Err(error) = client(json!({ "token": "", "exec": {} })) else {
+            panic!("an empty token hides the program")
+        };
+        assert!(error.message.contains("user.exec"), "{error}");
+        let Err(error) = client(json!({ "token": ["hunter2"] })) else {
+            panic!("a token is a string")
+        };
+        assert!(!error.message.contains("hunter2"), "{error}");
 
         // A token in a file is read again for each request.
-        let renewed = client(json!({ "tokenFile": "token" })).unwrap();
+        std::fs::write(folder.dir.path().join("token"), "").unwrap();
+        let renewed = client(json!({ "token": "stale", "tokenFile": "token" })).unwrap();
         for token in ["first", "second"] {
             std::fs::write(folder.dir.path().join("token"), format!("{token}\n")).unwrap();
             let answer: Value = renewed.get("/who").await.unwrap();
@@ -209,10 +260,8 @@ mod tests {
             "provideClusterInfo": true, "installHint": "get it",
         });
         let program = |config: Value| {
-            let config = serde_json::from_value(config).unwrap();
-            let server = format!("https://{address}");
-            let program = Program::new(config, dir, &server, &ca);
-            Client::new(&server, Login::Program(Box::new(program))).unwrap()
+            let cluster = json!({ "server": format!("https://{address}"), "certificate-authority-data": BASE64_STANDARD.encode(&ca) });
+            client_for(dir, &cluster, &json!({ "exec": config }))
         };
         let client = program(config.clone());
         let next = |version: &str, token: &str, until: &str| {
@@ -248,10 +297,7 @@ mod tests {
         let mut missing = config;
         missing["command"] = "./nothing".into();
         let error = program(missing).get::<Value>("/who").await.unwrap_err();
-        assert!(
-            error.message.starts_with("cannot run ./nothing, the kubeconfig's credential plugin"),
-            "{error}"
-        );
+        assert!(error.message.contains("/nothing, the kubeconfig's credential plugin"), "{error}");
         assert_eq!(error.hint.as_deref(), Some("get it"));
     }
 }

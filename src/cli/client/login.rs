@@ -1,16 +1,19 @@
 //! User authentication: by certificate, by token, or by a credential plugin that returns either
 //! (`users[].user.exec` in a kubeconfig), run the same way as by kubectl.
+//!
+//! The plugin is not run by `kube`, which hides the login instructions of a plugin with
+//! `interactiveMode: Never`, offers a terminal that does not exist, and logs in three times.
 
-use std::{
-    io::IsTerminal,
-    path::{Path, PathBuf},
-    process::Stdio,
-    sync::Arc,
-};
+use std::{io::IsTerminal, path::PathBuf, process::Stdio, sync::Arc};
 
 use axum::http::{HeaderValue, header};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use hyper::Request;
+use kube::{
+    Config,
+    client::ConfigExt,
+    config::{AuthInfo, ExecConfig, ExecInteractiveMode},
+};
 use rustls::ClientConfig;
 use serde::Deserialize;
 use serde_json::json;
@@ -20,8 +23,6 @@ use tokio::{process::Command, sync::Mutex};
 use crate::{
     cli::{Error, daemon::machine},
     model::Timestamp,
-    pki,
-    pki::CertifiedKey,
 };
 
 /// The credential sent to a server: a TLS client certificate or a token.
@@ -79,47 +80,21 @@ impl Login {
     }
 }
 
-/// `users[].user.exec` of a kubeconfig.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ExecConfig {
-    api_version: String,
-    command: String,
-    #[serde(default)]
-    args: Option<Vec<String>>,
-    #[serde(default)]
-    env: Option<Vec<EnvVar>>,
-    #[serde(default)]
-    install_hint: Option<String>,
-    #[serde(default)]
-    provide_cluster_info: bool,
-    #[serde(default)]
-    interactive_mode: Interactive,
-}
-
-#[derive(Debug, Deserialize)]
-struct EnvVar {
-    name: String,
-    value: String,
-}
-
-/// Whether the plugin may prompt the user.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-enum Interactive {
-    Never,
-    #[default]
-    IfAvailable,
-    Always,
+/// The TLS configuration for a cluster, with the client certificate in `identity`, if it has one.
+pub(super) fn tls_of(cluster: &Config, identity: AuthInfo) -> Result<Arc<ClientConfig>, String> {
+    let mut config = cluster.clone();
+    config.auth_info = identity;
+    let mut tls = config.rustls_client_config().map_err(|e| e.to_string())?;
+    tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(Arc::new(tls))
 }
 
 /// A credential plugin.
 pub(crate) struct Program {
+    command: String,
+    api_version: String,
     config: ExecConfig,
-    /// The kubeconfig's directory, against which a relative plugin path is resolved.
-    folder: PathBuf,
-    /// The cluster of the kubeconfig.
-    server: String,
-    ca: String,
+    cluster: Config,
     cache: Mutex<Cache>,
 }
 
@@ -150,9 +125,13 @@ struct ExecStatus {
 }
 
 impl Program {
-    pub(crate) fn new(config: ExecConfig, folder: &Path, server: &str, ca: &str) -> Self {
-        let (folder, server, ca) = (folder.to_owned(), server.to_owned(), ca.to_owned());
-        Self { config, folder, server, ca, cache: Mutex::default() }
+    pub(super) fn new(config: ExecConfig, cluster: Config) -> Result<Self, String> {
+        let (api_version, command) = config
+            .api_version
+            .clone()
+            .zip(config.command.clone())
+            .ok_or("user.exec requires apiVersion and command")?;
+        Ok(Self { command, api_version, config, cluster, cache: Mutex::default() })
     }
 
     /// The cached credential while it is valid, otherwise a new one. Concurrent requests run the
@@ -167,35 +146,40 @@ impl Program {
         let is_first = !std::mem::replace(&mut cache.has_run, true);
         let output = self.run(is_first).await?;
         let made = self.read(&output).map_err(|why| {
-            Error::yours(format!(
-                "{} did not return a valid credential: {why}",
-                self.config.command
-            ))
+            Error::yours(format!("{} did not return a valid credential: {why}", self.command))
         })?;
         Ok(cache.credential.insert(made).0.clone())
     }
 
     /// Runs the program and returns what it prints. Only the first run may use the terminal.
     async fn run(&self, is_first: bool) -> Result<Vec<u8>, Error> {
-        let ExecConfig { command, interactive_mode, .. } = &self.config;
+        let (command, mode) = (&self.command, self.config.interactive_mode.as_ref());
         let has_terminal = is_first && std::io::stdin().is_terminal();
-        let is_interactive = has_terminal && *interactive_mode != Interactive::Never;
-        if *interactive_mode == Interactive::Always && !is_interactive {
+        let is_interactive = has_terminal && mode != Some(&ExecInteractiveMode::Never);
+        if mode == Some(&ExecInteractiveMode::Always) && !is_interactive {
             let text = format!(
                 "credential plugin {command} requires interactive login, but no terminal is available"
             );
             return Err(Error::yours(text).hint("run the command again in a terminal"));
         }
-        let mut program = Command::new(self.path());
+        let mut program = Command::new(command);
         program.args(self.config.args.iter().flatten());
-        program.envs(self.config.env.iter().flatten().map(|env| (&env.name, &env.value)));
+        program.envs(
+            self.config
+                .env
+                .iter()
+                .flatten()
+                .filter_map(|env| env.get("name").zip(env.get("value"))),
+        );
         program.env("KUBERNETES_EXEC_INFO", self.info(is_interactive));
         program.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() });
-        if is_first {
-            // The plugin may print login instructions there.
-            program.stderr(Stdio::inherit());
-        }
-        let output = program.kill_on_drop(true).output().await.map_err(|e| {
+        // The plugin may print login instructions there.
+        program.stderr(if is_first { Stdio::inherit() } else { Stdio::piped() });
+        // `Command::output` would capture them.
+        let run = async {
+            program.stdout(Stdio::piped()).kill_on_drop(true).spawn()?.wait_with_output().await
+        };
+        let output = run.await.map_err(|e| {
             let hint = self.config.install_hint.as_deref().map(str::trim).filter(|h| !h.is_empty());
             Error::yours(format!("cannot run {command}, the kubeconfig's credential plugin: {e}"))
                 .hint(hint.unwrap_or("install it, or use a kubeconfig with a certificate"))
@@ -209,41 +193,35 @@ impl Program {
         Err(Error::yours(text.trim_end()))
     }
 
-    /// The plugin's path: a path is relative to the kubeconfig's directory, and a bare name is
-    /// looked up.
-    fn path(&self) -> PathBuf {
-        let command = Path::new(&self.config.command);
-        match command.components().count() {
-            1 => command.to_owned(),
-            _ => self.folder.join(command),
-        }
-    }
-
     /// The information passed to the plugin (`KUBERNETES_EXEC_INFO`).
     fn info(&self, is_interactive: bool) -> String {
         let mut spec = json!({ "interactive": is_interactive });
-        if self.config.provide_cluster_info {
-            let ca = BASE64_STANDARD.encode(&self.ca);
-            spec["cluster"] = json!({ "server": self.server, "certificate-authority-data": ca });
+        if let Some(cluster) = &self.config.cluster {
+            spec["cluster"] = json!(cluster);
         }
-        let version = &self.config.api_version;
+        let version = &self.api_version;
         json!({ "kind": "ExecCredential", "apiVersion": version, "spec": spec }).to_string()
     }
 
     fn read(&self, output: &[u8]) -> Result<(Credential, Option<Timestamp>), String> {
         let made: ExecCredential = serde_json::from_slice(output).map_err(|e| e.to_string())?;
-        if made.api_version != self.config.api_version {
-            let (want, is) = (&self.config.api_version, &made.api_version);
+        if made.api_version != self.api_version {
+            let (want, is) = (&self.api_version, &made.api_version);
             return Err(format!("its apiVersion is {is:?}, but the kubeconfig specifies {want:?}"));
         }
         let status = made.status;
         let issued = status.client_certificate_data.zip(status.client_key_data);
-        let issued = issued.map(|(certificate, key)| CertifiedKey { certificate, key });
         if issued.is_none() && status.token.is_none() {
             return Err("status has neither a token nor a certificate with its key".to_owned());
         }
-        let tls = pki::client_of(&self.ca, issued.as_ref(), b"http/1.1");
-        let credential = Credential::new(tls.map_err(|e| e.to_string())?, status.token.as_deref())?;
+        let (certificate, key) = issued.unzip();
+        let identity = AuthInfo {
+            client_certificate_data: certificate.map(|pem| BASE64_STANDARD.encode(pem)),
+            client_key_data: key.map(|pem| BASE64_STANDARD.encode(pem).into()),
+            ..AuthInfo::default()
+        };
+        let credential =
+            Credential::new(tls_of(&self.cluster, identity)?, status.token.as_deref())?;
         Ok((credential, status.expiration_timestamp.as_deref().map(time_of).transpose()?))
     }
 }

@@ -1,9 +1,10 @@
 //! The HTTPS client for a cluster.
 
 pub(crate) mod access;
-mod kubeconfig;
+pub(crate) mod kubeconfig;
 pub(crate) mod login;
 pub(crate) mod revision;
+mod route;
 pub(crate) mod scope;
 
 use std::{
@@ -17,13 +18,17 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
 };
 use futures_util::{Stream, TryStreamExt};
+use http_body_util::Full;
 use hyper::{Method, Request, Response, Uri, body::Incoming};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
 
 use super::{
     Common, Error, Kind,
-    client::login::{Credential, Login},
+    client::{
+        login::{Credential, Login},
+        route::Route,
+    },
     output::progress::Progress,
 };
 use crate::{
@@ -54,6 +59,7 @@ pub(crate) struct Client {
     /// responded.
     servers: Mutex<Vec<String>>,
     login: Login,
+    route: Route,
     /// The namespace of the kubeconfig's context.
     pub(super) namespace: Option<String>,
 }
@@ -94,14 +100,16 @@ impl Client {
         }
         let port = api.port_u16().unwrap_or(443);
         let address = format!("{}:{port}", api.host().unwrap_or_default());
-        Ok(Self { api, servers: Mutex::new(vec![address]), login, namespace: None })
+        let route =
+            Route { prefix: api.path().trim_end_matches('/').to_owned(), ..Route::default() };
+        Ok(Self { api, servers: Mutex::new(vec![address]), login, route, namespace: None })
     }
 
     /// Fetches the addresses of the other servers, for failover when the first is unreachable.
     pub(super) async fn find_servers(&self) -> Result<(), Error> {
         let status: ClusterStatus = self.get("/mainstay/v1/status").await?;
         let mut servers = self.servers.lock().unwrap_or_else(PoisonError::into_inner);
-        for member in status.log.members {
+        for member in status.log.members.into_iter().filter(|_| self.route.is_direct()) {
             if !servers.contains(&member.address) {
                 servers.push(member.address);
             }
@@ -133,6 +141,12 @@ impl Client {
         path: &str,
         body: &impl serde::Serialize,
     ) -> Result<T, Error> {
+        if !self.route.is_direct() {
+            return Err(Error::yours(
+                "this command connects to the leader itself, and cannot use the kubeconfig's proxy",
+            )
+            .hint("run it on a server, or with a kubeconfig that has a server's own address"));
+        }
         let address = self.api.authority().map(ToString::to_string).unwrap_or_default();
         let tls = self.login.credential().await?.tls;
         Ok(daemon::join::client::JoinClient { address, tls }.post(path, body).await?)
@@ -175,12 +189,15 @@ impl Client {
         request: Request<Bytes>,
         seconds: u64,
     ) -> Result<T, Error> {
+        // A login may wait for the user, so it has no time limit.
+        let credential = self.login.credential().await?;
         let limit = Duration::from_secs(seconds);
         let begun = Instant::now();
         let late = |_| {
             self.unanswered(&HttpRequestError::Unanswered(format!("no response within {limit:?}")))
         };
-        let response = timeout(limit, self.first(request)).await.map_err(late).flatten()?;
+        let response =
+            timeout(limit, self.first_as(credential, request)).await.map_err(late).flatten()?;
         let rest = limit.saturating_sub(begun.elapsed());
         let answer = Answer::read(response, RESPONSE_BYTES_MAX, rest).await;
         if !matches!(answer.status, StatusCode::OK | StatusCode::CREATED) {
@@ -219,7 +236,7 @@ impl Client {
         credential.authorize(&mut request);
         let request = request.map(|_| axum::body::Body::from_stream(stream));
         let server = self.servers().first().cloned().unwrap_or_default();
-        let sent = pki::send(Some(credential.tls), &server, request, CONNECT_MAX).await;
+        let sent = self.route.send(credential.tls, &server, request, CONNECT_MAX).await;
         let response = sent.map_err(|e| self.unanswered(&e))?;
         if response.status().is_success() {
             return Ok(());
@@ -246,18 +263,25 @@ impl Client {
 
     /// Sends a request as this user and returns the response of the first reachable server. A write
     /// that was sent is not retried, because it may have taken effect.
-    pub(super) async fn first(
+    pub(super) async fn first(&self, request: Request<Bytes>) -> Result<Response<Incoming>, Error> {
+        self.first_as(self.login.credential().await?, request).await
+    }
+
+    async fn first_as(
         &self,
+        credential: Credential,
         mut request: Request<Bytes>,
     ) -> Result<Response<Incoming>, Error> {
-        let credential = self.login.credential().await?;
         credential.authorize(&mut request);
         let servers = self.servers();
         let connect = if servers.len() > 1 { NEXT_AFTER } else { CONNECT_MAX };
         let mut last = HttpRequestError::Unreachable("no known server address".to_owned());
         for server in servers {
-            let tls = Some(credential.tls.clone());
-            match pki::open(tls, &server, request.clone(), connect).await {
+            match self
+                .route
+                .send(credential.tls.clone(), &server, request.clone().map(Full::new), connect)
+                .await
+            {
                 Ok(response) => {
                     self.prefer(&server);
                     if response.status() == StatusCode::UNAUTHORIZED {
@@ -321,7 +345,7 @@ fn refusal(answer: &Answer) -> Error {
             Some("the credentials are invalid or have expired; log in again")
         }
         StatusCode::FORBIDDEN if message.contains(" path \"/mainstay/") => Some(
-            "in your own namespace (-n), read-only commands need the `view` role, and diff, plan and rollback need `edit`; everything else needs a ClusterRole with this path in nonResourceURLs",
+            "in your own namespace (-n), read-only commands need the `view` role, and diff, plan, sync and rollback need `edit`; everything else needs a ClusterRole with this path in nonResourceURLs",
         ),
         _ => None,
     };

@@ -94,7 +94,7 @@ enum AgentSubcommand {
     },
     /// Stop the agent running in the directory; its containers keep running unless --clean is given
     Stop {
-        /// Also remove the containers, network, rules and directory
+        /// Also remove the containers, network, rules and directory, except for the data of PVCs
         #[arg(long)]
         clean: bool,
     },

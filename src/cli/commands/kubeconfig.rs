@@ -9,7 +9,6 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::json;
 use tokio::sync::watch;
 
-use super::dev::Endpoints;
 use crate::{
     cli::{Error, daemon::machine, output},
     pki::{CertifiedKey, KeyFiles, Leaf},
@@ -37,7 +36,7 @@ pub(crate) struct Command {
     /// Days until the certificate expires
     #[arg(long, default_value_t = 365)]
     days: i64,
-    /// Address at which the user reaches the cluster. Defaults to the loopback address
+    /// Address at which the user reaches the cluster. Defaults to the server's advertised address
     #[arg(long)]
     server: Option<String>,
 }
@@ -70,17 +69,16 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
     .map_err(|e| Error::ours(e.to_string()))
 }
 
-/// The address that the server recorded in its directory.
+/// The advertised address, which the server recorded in the administrator's kubeconfig.
 fn own_address(dir: &Path) -> Result<String, Error> {
-    let path = dir.join("endpoints.json");
-    let missing = |e: String| {
-        Error::yours(format!("{}: {e}", path.display()))
-            .hint("start the server, or specify its address with --server https://HOST:6443")
-    };
-    let bytes = std::fs::read(&path).map_err(|e| missing(e.to_string()))?;
-    let endpoints: Endpoints =
-        serde_json::from_slice(&bytes).map_err(|e| missing(e.to_string()))?;
-    Ok(endpoints.api)
+    let admin = crate::cli::client::kubeconfig::read(&dir.join(ADMIN));
+    let server = admin.and_then(|admin| {
+        let server = admin.clusters.into_iter().find_map(|named| named.cluster?.server);
+        server.ok_or_else(|| Error::yours(format!("{} names no server", dir.join(ADMIN).display())))
+    });
+    server.map_err(|e| {
+        e.hint("start the server, or specify its address with --server https://HOST:6443")
+    })
 }
 
 /// Writes the administrator's kubeconfig to the cluster directory at each start, with the latest

@@ -33,6 +33,7 @@ pub(crate) mod seal;
 pub(crate) mod server;
 pub(crate) mod sim;
 pub(crate) mod status;
+pub(crate) mod sync;
 pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod tree;

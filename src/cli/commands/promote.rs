@@ -14,17 +14,21 @@ use crate::{
 pub(crate) struct Command {
     /// Branch, tag or commit to promote
     revision: String,
+    /// Source whose branch receives the merge [default: main]
+    #[arg(long)]
+    source: Option<String>,
     #[command(flatten)]
     common: Common,
 }
 
 pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let path = format!(
-        "/mainstay/v1/promote?revision={}",
+        "/mainstay/v1/promote?source={}&revision={}",
+        quoted(command.source.as_deref().unwrap_or(crate::model::MAIN_SOURCE)),
         quoted(&revision::for_cluster(&command.revision))
     );
     let report: RollbackReport = Client::find(&command.common)?.post(&path).await?;
     output::print(command.common.output, &report, |report| format!("{}\n", report.commit))?;
-    output::say(&format!("pushed; follow it with: mainstay wait --commit {}", report.commit));
+    output::say(&format!("pushed; {}", super::rollback::follow_hint(&report)));
     Ok(())
 }

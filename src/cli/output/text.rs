@@ -5,9 +5,9 @@ use crate::{
     apiserver::cli_routes::CheckLine,
     model::{MAIN_SOURCE, Problem, text::count_of},
     report::{
-        ClaimLine, ClusterStatus, CommitLine, EventLine, HealthLine, LogFacts, Member, MoveLine,
-        ObstacleLine, RebalanceReport, SecurityLine, WaitOutcome, WaitReport, WhyStep, quantities,
-        state_word,
+        ApplicationState, ClaimLine, ClusterStatus, CommitLine, EventLine, HealthLine, LogFacts,
+        Member, MoveLine, ObstacleLine, RebalanceReport, SecurityLine, SourceState, SourceSummary,
+        WaitOutcome, WaitReport, WhyStep, quantities, state_word,
     },
 };
 
@@ -58,6 +58,9 @@ const LEFT_ALONE_MAX: usize = 10;
 /// and the nodes stay on the screen.
 const FAULTS_MAX: usize = 10;
 
+/// Maximum sources and units for which `status` also lists the healthy units.
+const SOURCES_MAX: usize = 20;
+
 pub(crate) fn status(status: &ClusterStatus) -> String {
     let (down, others): (Vec<_>, Vec<_>) = status.unhealthy.iter().partition(|line| line.is_down());
     let mut text = faults(&down);
@@ -90,16 +93,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
         };
         text += &format!("frozen until {}{only}: {}\n", freeze.until, freeze.reason);
     }
-    for source in &status.sources {
-        let bad = source.conditions.iter().filter(|c| c.status != "True");
-        let bad = Vec::from_iter(bad.map(|c| format!("{} {}", c.reason, c.message)));
-        let state = if bad.is_empty() { String::new() } else { format!(": {}", bad.join("\n  ")) };
-        let name = match source.name.as_str() {
-            MAIN_SOURCE => String::new(),
-            other => format!("{other} "),
-        };
-        text += &format!("source {name}{} {}{state}\n", source.url, source.reference);
-    }
+    text += &sources(&status.sources);
     status.canaries.iter().for_each(|one| text += &format!("\n{}", super::canary::describe(one)));
     if !status.counts.is_empty() {
         let row = |(kind, count): (&String, &crate::report::KindCount)| {
@@ -122,6 +116,73 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
         text += &format!("\n{}", servers(&status.log));
     }
     text
+}
+
+/// The sources as a table, and below it what is wrong with them. Of many units, only those that
+/// need attention have a row.
+fn sources(all: &[SourceSummary]) -> String {
+    let is_healthy = |source: &SourceSummary| source.current.state == ApplicationState::Healthy;
+    let has_row = |source: &&SourceSummary| {
+        all.len() <= SOURCES_MAX || source.parent.is_none() || !is_healthy(source)
+    };
+    let shown: Vec<&SourceSummary> = all.iter().filter(has_row).collect();
+    let row = |source: &&SourceSummary| {
+        let commits = [&source.current.applied_commit, &source.current.latest_commit];
+        let [applied, latest] = commits.map(|id| short(id.as_deref().unwrap_or("-")).to_owned());
+        let origin = match &source.parent {
+            Some(parent) if all.iter().any(|other| other.name == *parent) => {
+                format!("unit of {parent}")
+            }
+            _ => format!("{} {}", source.url, source.reference),
+        };
+        vec![
+            source.name.clone(),
+            source.current.state.to_string(),
+            applied,
+            latest,
+            origin,
+            source.path.clone(),
+        ]
+    };
+    if shown.is_empty() {
+        return String::new();
+    }
+    let rows: Vec<_> = shown.iter().map(row).collect();
+    let mut text = format!(
+        "\n{}",
+        table(&["SOURCE", "STATE", "APPLIED", "LATEST", "REPOSITORY", "PATH"], &rows)
+    );
+    if shown.len() < all.len() {
+        text += &format!(
+            "and {}; use `kubectl get gitsources` to list all\n",
+            count_of(all.len() - shown.len(), "healthy unit")
+        );
+    }
+    let notes: Vec<String> = shown.iter().flat_map(|source| source_notes(source, all)).collect();
+    text + &first_lines(notes.into_iter())
+}
+
+/// What is wrong with a source. The state of the commit of `main` is at the top already.
+fn source_notes(source: &SourceSummary, all: &[SourceSummary]) -> Vec<String> {
+    let SourceState { state, reason, message, .. } = &source.current;
+    let is_explained = match state {
+        ApplicationState::Healthy | ApplicationState::Unknown => true,
+        ApplicationState::Unreachable => all.iter().any(|other| {
+            Some(&other.name) == source.parent.as_ref() && other.current.message == *message
+        }),
+        _ => source.name == MAIN_SOURCE,
+    };
+    let own = (!is_explained).then_some((reason, message));
+    let others = source
+        .conditions
+        .iter()
+        .filter(|c| c.status != "True" && !["Ready", "SourceReady"].contains(&c.type_.as_str()));
+    let notes = own.into_iter().chain(others.map(|c| (&c.reason, &c.message)));
+    notes
+        .map(|(reason, message)| {
+            format!("{}: {reason}: {}", source.name, message.replace(char::is_control, " "))
+        })
+        .collect()
 }
 
 /// A line for each object that is not healthy.
@@ -302,6 +363,18 @@ pub(crate) fn why_not(report: &WaitReport) -> String {
     let problems = further_problems(&report.message, &report.problems);
     problems.iter().for_each(|problem| text += &format!("\n  {problem}"));
     report.waiting.iter().for_each(|line| text += &format!("\n  {line}"));
+    for crash in &report.crashes {
+        text += &format!(
+            "\n  container {} exited with code {} in {}",
+            crash.container,
+            crash.exit_code,
+            crash.pods.join(", ")
+        );
+        crash
+            .output
+            .lines()
+            .for_each(|line| text += &format!("\n    {}", line.replace(char::is_control, " ")));
+    }
     text
 }
 

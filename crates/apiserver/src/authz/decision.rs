@@ -1,7 +1,8 @@
 //! The parts of authorization that other layers use: the public paths and the decision.
 
 /// Paths that need no user: health, version, and hooks, whose signature the server checks.
-const OPEN: [&str; 5] = ["/healthz", "/livez", "/readyz", "/version", "/hooks/git"];
+const OPEN: [&str; 6] =
+    ["/healthz", "/livez", "/readyz", "/version", "/hooks/git", crate::login::PATH];
 
 /// Whether a path allows unauthenticated requests.
 pub(crate) fn is_open(path: &str) -> bool {

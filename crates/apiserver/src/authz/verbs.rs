@@ -2,7 +2,7 @@
 //! own namespaces and for the sources that are restricted to them.
 
 use kinds::GitSource;
-use report::{ObjectLine, PlanReport};
+use report::{ObjectLine, PlanReport, applications::ApplicationAction};
 use state::{MAIN_SOURCE, View};
 
 use super::{Action, Target, demand, may};
@@ -32,8 +32,9 @@ pub(super) fn allows(view: &View, user: &User, info: &RequestInfo, query: &Query
         source.is_some_and(|source| has_in_source(view, user, source, needed))
     };
     match (info.verb, route, of_commit.map(|(_, action)| action)) {
-        // The public keys for `seal`; the handler of `manifest` checks the object.
-        ("get", "recipients" | "manifest", _) => user.is_in(AUTHENTICATED),
+        // The public keys for `seal`; the handlers of the others check each object and source.
+        ("get", "recipients" | "manifest" | "applications", _) => user.is_in(AUTHENTICATED),
+        ("get", "application", _) => can_see_application(view, user, source.unwrap_or(MAIN_SOURCE)),
         ("get", "status" | "overview" | "changes" | "tree" | "objects" | "events" | "why", _) => {
             in_namespace(&VIEW)
         }
@@ -46,9 +47,9 @@ pub(super) fn allows(view: &View, user: &User, info: &RequestInfo, query: &Query
                 in_namespace(&VIEW)
             }
         }
-        ("get", "plan" | "rollback", _)
+        ("get", "plan" | "rollback" | "branches", _)
         | ("get", _, Some("difference"))
-        | ("post", "diff" | "rollback", _) => in_source(&EDIT),
+        | ("post", "diff" | "rollback" | "sync", _) => in_source(&EDIT),
         _ => false,
     }
 }
@@ -57,6 +58,26 @@ pub(super) fn allows(view: &View, user: &User, info: &RequestInfo, query: &Query
 pub(crate) fn can_see_source(view: &View, user: &User, source: &str) -> bool {
     may(view, &Action { user, verb: "get", target: Target::Path("/mainstay/v1/commits") })
         || has_in_source(view, user, source, &VIEW)
+}
+
+/// Whether a user is allowed to read the commits of a source and the health of its objects.
+pub(crate) fn can_see_application(view: &View, user: &User, source: &str) -> bool {
+    let may_get = |path| may(view, &Action { user, verb: "get", target: Target::Path(path) });
+    may_get("/mainstay/v1/applications")
+        || (may_get("/mainstay/v1/commits") && may_get("/mainstay/v1/overview"))
+        || has_in_source(view, user, source, &VIEW)
+}
+
+/// Whether a user is allowed to perform an action on a source.
+pub(crate) fn can_act(view: &View, user: &User, source: &str, action: ApplicationAction) -> bool {
+    let (path, is_for_teams) = match action {
+        ApplicationAction::Sync => ("/mainstay/v1/sync", true),
+        ApplicationAction::Rollback => ("/mainstay/v1/rollback", true),
+        ApplicationAction::Approve => ("/mainstay/v1/approve", false),
+        ApplicationAction::Promote => ("/mainstay/v1/promote", false),
+    };
+    may(view, &Action { user, verb: "post", target: Target::Path(path) })
+        || (is_for_teams && has_in_source(view, user, source, &EDIT))
 }
 
 /// Whether a user is allowed to read the plans of a source.

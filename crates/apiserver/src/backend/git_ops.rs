@@ -30,8 +30,9 @@ pub trait GitOpsBackend: Send + Sync {
         std::future::ready(Err(Failure::not_found(text))).boxed()
     }
 
-    /// The pushed branches that could be merged into the applied commit, with their plans.
-    fn branches(&self) -> BoxFuture<'_, Result<Vec<BranchLine>, Failure>> {
+    /// The pushed branches of a source that could be merged into the applied commit, with their
+    /// plans.
+    fn branches(&self, _source: String) -> BoxFuture<'_, Result<Vec<BranchLine>, Failure>> {
         std::future::ready(Ok(Vec::new())).boxed()
     }
 
@@ -60,7 +61,17 @@ pub trait GitOpsBackend: Send + Sync {
 
     /// Merges a revision into the desired branch: fast-forward if possible, otherwise with a merge
     /// commit authored by `who`. Returns the new head of the branch.
-    fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>>;
+    fn promote(
+        &self,
+        request: PromoteRequest,
+        who: Peer,
+    ) -> BoxFuture<'_, Result<CommitId, Failure>>;
+
+    /// Fetches a source now, and evaluates its latest commit again if that is rejected or waiting.
+    /// Returns once the result is in this server's View.
+    fn sync(&self, _source: String) -> BoxFuture<'_, Result<(), Failure>> {
+        std::future::ready(Err(Failure::unavailable("this server has no repository"))).boxed()
+    }
 
     /// Commits Prometheus, Alertmanager and Grafana. Returns the new head of the branch.
     fn enable_monitoring(
@@ -162,6 +173,17 @@ pub struct Draft {
 pub struct MonitoringRequest {
     /// The new directory, below that of the source.
     pub path: String,
+}
+
+/// A request to merge a revision into the desired branch of a source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PromoteRequest {
+    /// The name of the source.
+    pub source: String,
+    /// A branch, a tag or a commit.
+    pub revision: String,
+    /// The commit that the user reviewed; if the revision names another one now, nothing happens.
+    pub commit: Option<CommitId>,
 }
 
 /// A rollback requested by a user.

@@ -17,15 +17,15 @@ use crate::{Audit, webhooks::WebhookCaller};
 
 pub use extension_proxy::ExtensionProxy;
 pub use git_ops::{
-    DisownReport, DisownRequest, Draft, GitOpsBackend, MonitoringRequest, RollbackReport,
-    RollbackRequest, WriteRequest,
+    DisownReport, DisownRequest, Draft, GitOpsBackend, MonitoringRequest, PromoteRequest,
+    RollbackReport, RollbackRequest, WriteRequest,
 };
 pub use health::{Check, HealthBackend};
 pub use node_proxy::NodeProxy;
 pub use scheduling::SchedulerBackend;
 pub use secrets::SecretsBackend;
 pub use store::StoreBackend;
-pub use tokens::TokenBackend;
+pub use tokens::{LoginGrant, LoginProvider, LoginRequest, LoginTokens, TokenBackend};
 
 /// The server functions that the API uses. Anything derived from State comes from the view; these
 /// functions provide the rest.

@@ -4,10 +4,12 @@
 //! after [`authn`](super::authn), because the user determines the [`Lane`]. Each lane has its own
 //! seats, which its users get round-robin ([`seats`]); a request without a seat waits briefly.
 //! Watches and streams take no seats: they have their own limits and keep their slot until they
-//! end. Git webhooks need no user and have their own [`budget`]. Not here: authorization.
+//! end. Git webhooks and sign-ins need no user and have their own [`budget`], and a tenant's
+//! [`previews`] have a budget of time. Not here: authorization.
 
 mod budget;
 mod lanes;
+pub(crate) mod previews;
 mod seats;
 #[cfg(test)]
 mod tests;
@@ -65,6 +67,8 @@ pub(super) struct Shares {
     watches: Arc<Line>,
     streams: Arc<Line>,
     hooks: Mutex<Budgets>,
+    logins: Mutex<Budgets>,
+    previews: Mutex<previews::Accounts>,
     wait: Duration,
 }
 
@@ -94,6 +98,8 @@ impl Shares {
             watches: long(WATCHES_MAX),
             streams: long(STREAMS_MAX),
             hooks: Mutex::default(),
+            logins: Mutex::default(),
+            previews: Mutex::default(),
             wait,
         }
     }
@@ -114,6 +120,12 @@ impl Shares {
     /// together, sent too many.
     pub(super) fn hook(&self, from: Option<IpAddr>, now: Timestamp) -> Result<(), Failure> {
         let mut budgets = self.hooks.lock().unwrap_or_else(PoisonError::into_inner);
+        budgets.take(from, now).map_err(|seconds| Failure::too_many_for(seconds, TOO_MANY))
+    }
+
+    /// As [`hook`](Self::hook), for a request that is relayed to an identity provider.
+    pub(super) fn login(&self, from: Option<IpAddr>, now: Timestamp) -> Result<(), Failure> {
+        let mut budgets = self.logins.lock().unwrap_or_else(PoisonError::into_inner);
         budgets.take(from, now).map_err(|seconds| Failure::too_many_for(seconds, TOO_MANY))
     }
 

@@ -118,6 +118,7 @@ pub(super) async fn preview(
     states: impl FnOnce() -> [Option<Value>; 2],
 ) -> Result<(), Failure> {
     let Some(slot) = &ask.draft else { return Ok(()) };
+    let _turn = crate::fairness::previews::turn(api, &ask.user).await?;
     let manifests = states().map(|state| state.map(kinds::as_manifest));
     let draft = |request: WriteRequest| async move {
         let is_change = request.before.is_some();
@@ -156,7 +157,21 @@ fn without_foreign_problems(
     key: &Key,
     why: CommitFailure,
 ) -> CommitFailure {
-    let source = view.origin(key).map_or(state::MAIN_SOURCE, |origin| origin.source.as_str());
+    // A new object may go to the source of its namespace, which then reports these problems.
+    let reporting = || {
+        let CommitFailure::Refused(problems) = &why else { return None };
+        let has_all = |source: &kinds::GitSource| {
+            problems.iter().skip(1).all(|one| source.status.problems.contains(one))
+        };
+        let (object, _) =
+            view.list::<kinds::GitSource>(None).find(|(_, source)| has_all(source))?;
+        Some(object.key().name.as_str())
+    };
+    let source = view
+        .origin(key)
+        .map(|origin| origin.source.as_str())
+        .or_else(reporting)
+        .unwrap_or(state::MAIN_SOURCE);
     match why {
         CommitFailure::Refused(mut problems)
             if problems.len() > 1

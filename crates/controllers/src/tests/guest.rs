@@ -513,9 +513,9 @@ fn a_failed_rollout_of_another_source_is_rolled_back_once() {
     assert_eq!(world.get_commit('a').status.state, CommitState::Healthy);
     let push = unpushed::next_push(world.view(), "team").unwrap();
     let branch = format!("mainstay/revert/team.{}", id('c'));
-    assert_eq!((&push.base, &push.commit, &push.proposal), (&id('c'), &id('9'), &Some(branch)));
+    assert_eq!((&push.base, &push.commit, &push.proposal), (&id('c'), &id('9'), &branch));
     let commands =
-        unpushed::rejected(world.view(), "team", &push, "protected", push.proposal.as_deref());
+        unpushed::rejected(world.view(), "team", &push, "protected", Some(&push.proposal));
     done(&mut world, commands);
     world.settle();
     assert_eq!(unpushed::next_push(world.view(), "team"), None);

@@ -6,6 +6,8 @@ use std::{
 use delivery::{
     admit,
     candidate::{Candidate, Facts},
+    deferred_deletion,
+    siblings::{self, PendingUnit, Siblings},
     source_order, units,
     units::{SourceDirectory, Tip, TipOutcome, UnitPlan},
 };
@@ -46,6 +48,7 @@ fn world(more: Value) -> World {
 fn folder(path: &str, base: Option<&str>, is_built: bool) -> Arc<SourceDirectory> {
     Arc::new(SourceDirectory {
         is_used: true,
+        settings: delivery::unit_settings::UnitSettings::default(),
         built: is_built.then(|| format!("apps/{path}")).into_iter().collect(),
         names: base.map(|base| format!("apps/{base}")).into_iter().collect(),
     })
@@ -69,17 +72,34 @@ fn text(problems: &[Problem]) -> String {
 /// Applies the changes that a tip makes to the units; returns the problems of the tip.
 fn look(world: &mut World, tip: &Tip) -> String {
     let UnitPlan { commands, problems, .. } =
-        units::plan(world.view(), "team", tip, world.now).unwrap();
+        units::plan(world.view(), "team", tip, world.now, world.now).unwrap();
     commands.into_iter().for_each(|command| world.done(vec![command]));
-    for command in units::finish(world.view(), "team").unwrap() {
-        world.done(vec![command]);
-    }
+    finish(world, &Siblings::default());
     let lines = text(&problems);
     let ended =
         units::ended(world.view(), "team", &tip.commit, world.now, TipOutcome::Seen(problems))
             .unwrap();
     ended.into_iter().for_each(|command| world.done(vec![command]));
     lines
+}
+
+/// Carries out the deletions that the pending units allow.
+fn finish(world: &mut World, siblings: &Siblings) {
+    let next = |view: &state::View| {
+        units::finish(view, "team", siblings)
+            .unwrap()
+            .or(deferred_deletion::next(view, "team", siblings))
+    };
+    while let Some(command) = next(world.view()) {
+        world.done(vec![command]);
+    }
+}
+
+/// One pending unit, which declares these ConfigMaps or is not rendered.
+fn pending(unit: &str, declared: Option<&[&str]>) -> Siblings {
+    let declared = declared.map(|names| Arc::new(names.iter().map(|name| key(name)).collect()));
+    let pending = PendingUnit { is_syncing: declared.is_none(), seen_at: None, declared };
+    Siblings([(unit.to_owned(), pending)].into())
 }
 
 fn names(world: &World) -> Vec<String> {
@@ -184,7 +204,7 @@ fn units_inherit_the_spec_of_their_source() {
     assert_eq!(serde_json::to_value(spec_of(&world, "team-a")).unwrap(), expected);
     // The same directories again produce no commands.
     assert!(
-        units::plan(world.view(), "team", &tip('b', &["a", "b"]), world.now)
+        units::plan(world.view(), "team", &tip('b', &["a", "b"]), world.now, world.now)
             .unwrap()
             .commands
             .is_empty()
@@ -375,6 +395,34 @@ fn candidate_of_main(world: &World, objects: &[Value]) -> Candidate {
     admit::candidate(world.view(), &spec, facts, &manifests, None, Vec::new())
 }
 
+/// A sibling that is slow to render must delay nothing but deletions, and must not cause a leak.
+#[test]
+fn deletions_alone_wait_for_a_sibling_that_is_not_rendered() {
+    let mut world = world(json!({}));
+    filled(&mut world, 'b', &[("a", 4), ("b", 1)]);
+    let exists = |world: &World, name: &str| world.view().object(&key(name)).is_some();
+    let unrendered = pending("team-b", None);
+    for (commit, last) in [('c', "new"), ('d', "newer")] {
+        let files = map("a-2")
+            + &map("a-3")
+            + &map("new")
+            + &if last == "new" { String::new() } else { map(last) };
+        let mut gives = candidate(&world, "team-a", commit, &[("maps.yaml", files)]);
+        siblings::coordinate(world.view(), &mut gives, None, &unrendered);
+        take(&mut world, &gives);
+        finish(&mut world, &unrendered);
+        assert!(exists(&world, last) && exists(&world, "a-0") && exists(&world, "a-1"));
+    }
+    finish(&mut world, &pending("team-b", Some(&["a-0"])));
+    assert!(exists(&world, "a-0") && !exists(&world, "a-1"));
+    // The sibling drops the object before it has ever applied it.
+    finish(&mut world, &Siblings::default());
+    assert!(!exists(&world, "a-0"));
+    assert!(
+        world.view().commit_of("team-a", &id('d')).unwrap().status.deferred_deletions.is_empty()
+    );
+}
+
 /// An object must not be deleted and recreated because its file moved.
 #[test]
 fn object_moved_between_units_is_not_recreated() {
@@ -382,20 +430,19 @@ fn object_moved_between_units_is_not_recreated() {
     filled(&mut world, 'b', &[("a", 2), ("b", 1), ("c", 1)]);
     let uid = |world: &World, name: &str| world.view().object(&key(name)).unwrap().uid().to_owned();
     let before = uid(&world, "a-0");
-    let names = BTreeSet::from(["team-a".to_owned(), "team-b".to_owned()]);
     let both = map("b-0") + &map("a-0");
-    let wants = candidate(&world, "team-b", 'c', &[("maps.yaml", both.clone())]);
-    let taken = units::claims(world.view(), &wants, &names).unwrap();
-    assert_eq!(taken, BTreeSet::from([key("a-0")]));
-    // A unit that is not part of this sync, or that has another error, takes over no objects.
-    assert_eq!(units::claims(world.view(), &wants, &BTreeSet::new()), None);
-    let bad = [("maps.yaml", both.clone()), ("bad.yaml", "kind: Nonsense\n".to_owned())];
-    let bad = candidate(&world, "team-b", 'c', &bad);
-    assert_eq!(units::claims(world.view(), &bad, &names), None);
+    let mut early = candidate(&world, "team-b", 'c', &[("maps.yaml", both.clone())]);
+    siblings::coordinate(world.view(), &mut early, None, &pending("team-a", None));
+    assert_eq!(
+        early.awaited.map(|problem| problem.reason()),
+        Some(model::ProblemReason::UnitPending)
+    );
     let mut gives = candidate(&world, "team-a", 'c', &[("maps.yaml", map("a-1"))]);
     assert_eq!(gives.deletes, [key("a-0")]);
-    units::hand_over(&mut gives, &taken);
+    siblings::coordinate(world.view(), &mut gives, None, &pending("team-b", Some(&["a-0"])));
+    assert_eq!(gives.deletes, []);
     take(&mut world, &gives);
+    finish(&mut world, &pending("team-b", Some(&["a-0"])));
     assert_eq!(holder(&world, "a-0"), None);
     let wants = candidate(&world, "team-b", 'c', &[("maps.yaml", both)]);
     take(&mut world, &wants);
@@ -405,13 +452,19 @@ fn object_moved_between_units_is_not_recreated() {
         trailers: vec![("Prune-Approved".into(), "yes".into())],
         ..tip('d', &["a", "bb", "c"])
     };
-    for command in units::plan(world.view(), "team", &next, world.now).unwrap().commands {
+    for command in units::plan(world.view(), "team", &next, world.now, world.now).unwrap().commands
+    {
         world.done(vec![command]);
     }
     world.settle();
+    finish(&mut world, &pending("team-bb", None));
+    assert!(world.view().object(&key("b-0")).is_some(), "it may have moved");
+    finish(&mut world, &pending("team-bb", Some(&["a-0"])));
+    assert!(world.view().object(&key("b-0")).is_none());
+    assert_eq!(holder(&world, "a-0").as_deref(), Some("team-b"));
     let renamed = candidate(&world, "team-bb", 'd', &[("maps.yaml", map("a-0"))]);
     take(&mut world, &renamed);
-    units::finish(world.view(), "team").unwrap().into_iter().for_each(|c| world.done(vec![c]));
+    finish(&mut world, &Siblings::default());
     world.settle();
     assert_eq!(uid(&world, "a-0"), before);
     assert_eq!(holder(&world, "a-0").as_deref(), Some("team-bb"));

@@ -74,6 +74,14 @@ impl SourceSync {
         Ok(plan)
     }
 
+    /// Whether `earlier` is `later` or one of its ancestors; false if the mirror lacks one of them.
+    pub async fn contains(&self, later: CommitId, earlier: CommitId) -> bool {
+        let mirror = self.mirror.clone();
+        let answer =
+            tokio::task::spawn_blocking(move || mirror.reader()?.contains(&later, &earlier));
+        matches!(answer.await, Ok(Ok(true)))
+    }
+
     /// The commit for a user's input: a full id, an abbreviation, or a branch or tag of the remote.
     pub async fn resolve(&self, revision: String) -> Result<CommitId, Failure> {
         let mirror = self.mirror.clone();

@@ -15,6 +15,7 @@ use render::{FileResult, Ignore, Layout, Manifests, PathContent, RenderedObject}
 use smol_str::SmolStr;
 use sops::Keyring;
 use state::View;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     context::RenderContext,
@@ -127,7 +128,7 @@ impl RenderedCommit {
                 known.against(files)
             }
         };
-        known.take(reader, changed, &gone, &context.keyring)?;
+        known.take(reader, changed, &gone, context)?;
         known.built.build_on(context.bases.clone());
         let Self { built, manifests, touched, .. } = &mut known;
         let reader = &open()?;
@@ -179,7 +180,7 @@ impl RenderedCommit {
         reader: Reader,
         changed: Vec<File>,
         gone: &[String],
-        keyring: &Keyring,
+        context: &RenderContext,
     ) -> Result<(), Error> {
         let mut moved = false;
         for path in gone {
@@ -197,7 +198,7 @@ impl RenderedCommit {
             false => changed.into_iter().filter(|f| self.built.is_plain(&f.path)).collect(),
             true => self.plain_after_layout_change(&changed),
         };
-        for (_, result) in rendered(reader, plain, keyring)? {
+        for (_, result) in rendered(reader, plain, &context.keyring, &context.cancellation)? {
             self.manifests.put(Arc::new(result), &mut self.touched);
         }
         Ok(())
@@ -251,7 +252,7 @@ impl RenderedCommit {
         self.built.bases()
     }
 
-    /// The problem of a base that could not be reached.
+    /// The problem of a base or a chart that may be available later.
     pub(crate) fn waits(&self) -> Option<&Problem> {
         self.built.waits()
     }
@@ -388,6 +389,7 @@ fn rendered(
     reader: Reader,
     files: Vec<File>,
     keyring: &Keyring,
+    cancellation: &CancellationToken,
 ) -> Result<Vec<(BlobId, FileResult)>, Error> {
     let threads = match files.len() {
         0..PARALLEL_FILES_MIN => 1,
@@ -398,6 +400,9 @@ fn rendered(
         let mut results = Vec::new();
         loop {
             let batch = queue.lock().unwrap_or_else(PoisonError::into_inner).next()?;
+            if cancellation.is_cancelled() {
+                return Err(Error::Cancelled);
+            }
             if batch.is_empty() {
                 return Ok(results);
             }

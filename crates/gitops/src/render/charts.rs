@@ -23,6 +23,7 @@ const FILE_BYTES_MAX: u64 = 5 << 20;
 pub(super) fn session(context: &RenderContext) -> Session<'_> {
     let capabilities = Capabilities::of(context.view.kinds());
     let mut session = Session::new(&context.charts, context.cluster(), context.mode, capabilities);
+    session.cancellation = context.cancellation.clone();
     session.set_credentials(applied_credentials(context), false);
     session
 }

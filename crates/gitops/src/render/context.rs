@@ -8,8 +8,10 @@ use kinds::GitSourceSpec;
 use model::Key;
 use sops::Keyring;
 use state::View;
+use tokio_util::sync::CancellationToken;
 
 use super::remote_bases::RemoteBases;
+use crate::{cancellation, error::Error};
 
 /// Decides whether a source may use a verb on a key.
 type Permissions = Arc<dyn Fn(&str, &Key) -> bool + Send + Sync>;
@@ -24,6 +26,8 @@ pub(crate) struct RenderContext {
     pub(crate) bases: RemoteBases,
     pub(crate) charts: Arc<Charts>,
     pub(crate) mode: Mode,
+    /// Ends the rendering early.
+    pub(crate) cancellation: CancellationToken,
     permissions: Permissions,
 }
 
@@ -44,7 +48,22 @@ impl RenderContext {
                 source_policy::may_access(&view, &source, &spec, verb, key)
             })
         };
-        Self { view, source, spec, keyring, bases, charts, mode: Mode::Apply, permissions }
+        Self {
+            view,
+            source,
+            spec,
+            keyring,
+            bases,
+            charts,
+            mode: Mode::Apply,
+            cancellation: cancellation::current(),
+            permissions,
+        }
+    }
+
+    /// An error once the rendering is canceled.
+    pub(crate) fn check_cancelled(&self) -> Result<(), Error> {
+        if self.cancellation.is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }
     }
 
     /// The context for a directory of the main source of an empty cluster, without the network.

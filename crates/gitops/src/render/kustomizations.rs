@@ -210,6 +210,7 @@ impl RenderedKustomizations {
         for folder in stale {
             self.take_out(folder, manifests, touched);
             let (root, result) = render_root(folder, read, &mut open, helm, spent)?;
+            read.context.check_cancelled()?;
             spent = [spent, root.cost].into_iter().sum();
             for path in root.paths() {
                 self.readers.entry(path.into()).or_default().insert(folder.clone());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use git::{At, DirectoryId, Reader};
 use helm::Session;
-use model::{CommitId, Key, Problem};
+use model::{CommitId, Key, Problem, ProblemReason};
 use render::{
     Budget, Cost, FileResult, Files, PathContent, RemoteBase, Renderer,
     helm::{Release, ReleaseFailure, ReleaseResult},
@@ -75,6 +75,7 @@ pub(super) fn render_root<'a>(
             directories: directories.into_seen()?,
             waits: unreachable
                 .map(|why| problem_of_base(&result.problems, &result.path, why))
+                .map(|problem| problem.with_reason(ProblemReason::RepositoryUnavailable))
                 .or(waits),
             bases: wanted.iter().map(|base| (base.clone(), open.commit(base).cloned())).collect(),
             cost: budget.own(),

@@ -43,7 +43,7 @@ impl SourceSync {
 
     /// Writes the latest commit of the remote into the GitSource, when the GitSource has another
     /// one.
-    async fn write_status(
+    pub(crate) async fn write_status(
         &self,
         tip: Option<&CommitId>,
         result: Result<(), &Error>,

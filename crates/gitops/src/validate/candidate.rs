@@ -18,7 +18,9 @@ use crate::{
 /// The purpose for which a commit is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ReadPurpose {
-    /// To make the commit the head.
+    /// To make the latest commit of the branch the head. If it lacks an input, it waits.
+    Tip,
+    /// To make a commit of the cluster's own the head. A missing input is an error.
     Changed,
     /// To plan its changes; the result is not kept.
     Plan,
@@ -93,8 +95,11 @@ pub(crate) fn compare(
     }
     let suspects = rendered.suspects(view, name);
     let problems = [rendered.problems(), verification.problems].concat();
-    let manifests = rendered.manifests();
+    let (manifests, is_trusted) = (rendered.manifests(), problems.is_empty());
     let mut candidate = admit::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
+    if let Some(problem) = rendered.waits().filter(|_| is_trusted && *purpose == ReadPurpose::Tip) {
+        candidate.wait_for(problem.clone());
+    }
     candidate.warnings.extend(rendered.chart_warnings());
     if purpose.is_preview() && candidate.problems.is_empty() {
         candidate.warnings.extend(delivery::canaries::announcement(view, &candidate));

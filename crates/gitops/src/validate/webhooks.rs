@@ -17,7 +17,7 @@ use k8s_openapi::api::admissionregistration::v1::{
     MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration,
     ValidatingWebhookConfiguration,
 };
-use model::{Key, Object, Problem, RequestId};
+use model::{Key, Object, Problem, ProblemReason, RequestId};
 use state::{Command, DesiredObject, Entry, Expect, Op, Origin, Part, State, View};
 
 use crate::error::Error;
@@ -112,7 +112,8 @@ async fn review_changes(
                 changes.extend(i.zip(review.object));
             }
             Err(veto @ Veto::Unanswered(_)) => {
-                return Err(Error::Webhook(problem(origin, &veto.to_string())));
+                let problem = problem(origin, &veto.to_string());
+                return Err(Error::Webhook(problem.with_reason(ProblemReason::WebhookUnavailable)));
             }
             Err(veto) => problems.push(problem(origin, &veto.to_string())),
         }

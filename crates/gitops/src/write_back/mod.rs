@@ -6,6 +6,7 @@ mod disown;
 mod last_applied;
 mod monitoring;
 mod promotion;
+pub(crate) mod proposal;
 pub(crate) mod repository;
 pub(crate) mod rollback;
 pub(crate) mod unpushed;

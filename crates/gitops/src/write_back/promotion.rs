@@ -15,8 +15,20 @@ use crate::{
 
 impl SourceSync {
     /// Merges a revision into the desired branch, unless the cluster would reject the result.
-    pub async fn promote(&self, revision: String, who: Peer) -> Result<CommitId, Failure> {
+    /// `shown` is the commit of the revision that the user has reviewed.
+    pub async fn promote(
+        &self,
+        revision: String,
+        shown: Option<CommitId>,
+        who: Peer,
+    ) -> Result<CommitId, Failure> {
         let tip = self.resolve(revision.clone()).await?;
+        if let Some(shown) = shown.filter(|shown| *shown != tip) {
+            let (shown, tip) = (shown.short(), tip.short());
+            return Err(Failure::conflict(format!(
+                "{revision} has moved from {shown} to {tip}: review it again"
+            )));
+        }
         let plan = self.plan_commit(tip.clone(), PlanMode::Merged).await?;
         if !plan.problems.is_empty() {
             let text = format!("{revision} cannot be promoted");

@@ -30,8 +30,7 @@ use crate::{
 /// Seconds for finding the target of a rollback at the remote.
 const RESOLVE_SECONDS_MAX: u64 = 30;
 
-/// Time for which the rollback of a source other than the main one waits for its push, to report
-/// it.
+/// Time for which a rollback that is applied first waits for its push, to report it.
 const PUSH_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A rollback that is stored in the mirror.
@@ -130,6 +129,11 @@ impl SourceSync {
         let head = view.head_of(&self.name).map(|head| head.commit.clone());
         let head = head
             .ok_or_else(|| CommitFailure::Forbidden("no commit has been applied yet".to_owned()))?;
+        // The user's decision was based on a specific applied commit, so the rollback is never
+        // previewed or made on another.
+        if request.head.as_ref().is_some_and(|shown| shown != head.as_str()) {
+            return Err(moved());
+        }
         let source = Some(self.name.clone());
         let mut report = RollbackReport { commit: head.to_string(), source, ..Default::default() };
         if target.is_none() && request.failed.is_none() {
@@ -176,11 +180,6 @@ impl SourceSync {
         if !plan.problems.is_empty() {
             return Err(CommitFailure::Refused(plan.problems));
         }
-        // The user's decision was based on a specific applied commit, so the rollback is never made
-        // on another.
-        if request.head.is_some_and(|shown| shown != head.as_str()) {
-            return Err(moved());
-        }
         let local = LocalCommit { entry: rollback.unpushed(&commit), id: commit };
         report.commit = self.deliver_rollback(&head, local).await?.to_string();
         drop(lock);
@@ -220,9 +219,6 @@ impl SourceSync {
         mut report: RollbackReport,
         request: &RollbackRequest,
     ) -> Result<RollbackReport, CommitFailure> {
-        if request.head.as_ref().is_some_and(|shown| *shown != report.commit) {
-            return Err(moved());
-        }
         report.notice =
             Some(format!("{:.7} is already applied and only needs to be pushed", report.commit));
         if !request.dry_run {
@@ -253,7 +249,7 @@ impl SourceSync {
     /// Whether the source has no unpushed commits, after a first attempt to push them.
     async fn is_pushed(&self) -> bool {
         let is_tried = |view: &View| {
-            self.is_main()
+            self.is_main() && leader::is_unreachable(view)
                 || unpushed::next_push(view, &self.name).is_none()
                 || unpushed::of(view, &self.name).is_some_and(|all| !all.why.is_empty())
         };
@@ -303,8 +299,11 @@ impl SourceSync {
             message: format!("{key} is removed from Git and retained in the cluster"),
             ..Problem::default()
         }));
-        let view = view.clone();
-        Ok(tokio::task::spawn_blocking(move || plan_of(&view, candidate, clock::now())).await?)
+        let (view, namespaces) = (view.clone(), self.spec.namespaces.clone());
+        Ok(tokio::task::spawn_blocking(move || {
+            plan_of(&view, candidate, &namespaces, clock::now())
+        })
+        .await?)
     }
 }
 

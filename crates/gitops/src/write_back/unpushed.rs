@@ -3,11 +3,15 @@
 
 use std::time::Duration;
 
-use delivery::{admit::Candidate, unpushed, unpushed::PendingPush};
+use delivery::{
+    admit::Candidate,
+    freeze, unpushed,
+    unpushed::{PendingPush, Rebase},
+};
 use git::Delivery;
-use kinds::{DroppedCommit, UnpushedCommits};
+use kinds::{CommitHold, DroppedCommit, Freeze, UnpushedCommits};
 use leader::Verdict;
-use model::CommitId;
+use model::{CommitId, Key, Problem};
 use state::View;
 
 use crate::{
@@ -32,8 +36,19 @@ pub(crate) enum AfterPush {
 pub(crate) enum RebaseOutcome {
     /// The source runs the tip with its unpushed commits on top.
     Running,
-    /// The tip must be evaluated alone. If it is accepted, these commits are dropped.
-    TipAlone(Vec<DroppedCommit>),
+    /// The tip must be evaluated alone.
+    TipAlone(Unrebased),
+}
+
+/// What follows for a tip from unpushed commits that do not run on top of it.
+#[derive(Default)]
+pub(crate) struct Unrebased {
+    /// The commits that are dropped if the tip is accepted.
+    dropped: Vec<DroppedCommit>,
+    /// The freeze that blocks the rebased commits. The tip alone would lack an unpushed freeze.
+    held: Option<CommitHold>,
+    /// The input that the rebased commits lack. It must not cost them their place.
+    awaited: Option<Problem>,
 }
 
 impl SourceSync {
@@ -73,34 +88,93 @@ impl SourceSync {
         }
     }
 
-    /// Rebases the unpushed commits on a new tip and runs the result, if it is valid. The caller
-    /// holds the commit lock.
-    pub(crate) async fn rebase(&self, tip: &CommitId) -> Result<RebaseOutcome, Error> {
+    /// Rebases the unpushed commits on a new tip and runs the result, if it is valid after
+    /// `coordinate`. The caller holds the commit lock.
+    pub(crate) async fn rebase(
+        &self,
+        tip: &CommitId,
+        coordinate: impl FnOnce(&View, &mut Candidate),
+    ) -> Result<RebaseOutcome, Error> {
         let view = self.store.view();
-        let tip_alone = RebaseOutcome::TipAlone(unpushed::all_dropped(&view, &self.name, tip));
+        let mut rest = Unrebased {
+            dropped: unpushed::all_dropped(&view, &self.name, tip),
+            ..Unrebased::default()
+        };
         if unpushed::of(&view, &self.name).is_none_or(|pending| pending.base == tip.as_str()) {
-            return Ok(tip_alone);
+            return Ok(RebaseOutcome::TipAlone(rest));
         }
+        let _unrecorded = self.unrecorded_commits.read().await;
         let onto = tip.clone();
         let rebase = self.in_repository(&view, move |repository| {
             if !repository.has_unpushed()? {
                 return Ok(None);
             }
-            Ok::<_, Error>(Some(repository.for_source(|source| unpushed::rebase(source, &onto))?))
+            match repository.render(&onto)?.waits() {
+                Some(problem) => Err(Error::Base(problem.clone())),
+                None => Ok(Some(repository.for_source(|source| unpushed::rebase(source, &onto))?)),
+            }
         });
-        let Some(rebase) = rebase.await?? else { return Ok(tip_alone) };
-        let Some((newest, commits)) = rebase.commits else {
-            return Ok(RebaseOutcome::TipAlone(rebase.dropped));
+        let result = match rebase.await? {
+            Ok(Some(rebase)) => self.admit_rebased(&view, tip, rebase, coordinate, &mut rest).await,
+            other => other.map(|_| false),
         };
-        let mut candidate = self
-            .build_candidate(&newest, &view, clock::now(), ReadPurpose::Rebased(tip.clone()))
-            .await?;
-        if candidate.held.is_some() || !self.validate(&view, &candidate).is_empty() {
-            return Ok(tip_alone);
+        match result {
+            Ok(true) => return Ok(RebaseOutcome::Running),
+            Ok(false) => {}
+            Err(Error::Base(problem) | Error::Webhook(problem)) => rest.awaited = Some(problem),
+            Err(error) => return Err(error),
+        }
+        Ok(RebaseOutcome::TipAlone(rest))
+    }
+
+    /// Returns whether the rebased commits are applied.
+    async fn admit_rebased(
+        &self,
+        view: &View,
+        tip: &CommitId,
+        rebase: Rebase,
+        coordinate: impl FnOnce(&View, &mut Candidate),
+        rest: &mut Unrebased,
+    ) -> Result<bool, Error> {
+        let Some((newest, commits)) = rebase.commits else {
+            rest.dropped = rebase.dropped;
+            return Ok(false);
+        };
+        let purpose = ReadPurpose::Rebased(tip.clone());
+        let mut candidate = self.build_candidate(&newest, view, clock::now(), purpose).await?;
+        coordinate(view, &mut candidate);
+        if candidate.held.is_some() || !self.validate(view, &candidate).is_empty() {
+            (rest.held, rest.awaited) = (candidate.held, candidate.awaited);
+            return Ok(false);
         }
         candidate.dropped = rebase.dropped;
-        let admitted = self.admit_unpushed(&view, candidate, commits, Webhooks::Required);
-        Ok(if admitted.await? == Verdict::Admitted { RebaseOutcome::Running } else { tip_alone })
+        Ok(self.admit_unpushed(view, candidate, commits, Webhooks::Required).await?
+            == Verdict::Admitted)
+    }
+
+    /// Gives the candidate of a tip what its rebase has left.
+    pub(crate) async fn apply_unrebased(
+        &self,
+        view: &View,
+        Unrebased { dropped, held, awaited }: Unrebased,
+        candidate: &mut Candidate,
+    ) -> Result<(), Error> {
+        candidate.dropped = dropped;
+        candidate.held = held.or(candidate.held.take());
+        awaited.into_iter().for_each(|problem| candidate.wait_for(problem));
+        let may_lose_freeze = candidate.held.is_none()
+            && !candidate.dropped.is_empty()
+            && candidate.deletes.iter().any(Key::is::<Freeze>);
+        if let Some(base) = unpushed::base(view, &self.name).filter(|_| may_lose_freeze) {
+            let tip = candidate.commit.clone();
+            let read = self.in_repository(view, move |repository| {
+                let trailers = repository.mirror.reader()?.commit(&tip)?.trailers;
+                Ok::<_, Error>((repository.render(&base)?, trailers))
+            });
+            let (pushed, trailers) = read.await??;
+            candidate.held = freeze::unpushed_hold(view, candidate, pushed.manifests(), &trailers);
+        }
+        Ok(())
     }
 
     /// Pushes unpushed commits, and records the outcome.
@@ -116,6 +190,7 @@ impl SourceSync {
         let error = match delivery {
             Ok(Some(Delivery::Done)) => {
                 tracing::info!(event = "commit pushed", source, commit = %push.commit);
+                self.pushes.succeeded();
                 let _lock = self.commit_lock.lock().await;
                 self.record(|view| unpushed::pushed(view, source, &push.commit)).await?;
                 return Ok(AfterPush::Rest);
@@ -127,19 +202,12 @@ impl SourceSync {
         if !error.is_rejection() {
             return Err(error.into());
         }
-        let (mirror, proposal) = (self.mirror.clone(), push.clone());
-        let propose = move || match proposal.proposal {
-            Some(branch) => {
-                mirror.propose(&branch, &proposal.commit, within).map(|()| Some(branch))
-            }
-            None => Ok(None),
-        };
-        let branch = match tokio::task::spawn_blocking(propose).await? {
-            Err(error) if error.is_rejection() => None,
-            result => result?,
-        };
+        let branch = self.propose_unpushed(push).await?;
         tracing::warn!(event = "push rejected", source, commit = %push.commit, %error, ?branch);
-        let why = error.to_string();
+        let why = match &branch {
+            Some(branch) => format!("{error}; {}", self.how_to_merge(branch)),
+            None => error.to_string(),
+        };
         self.record(|view| unpushed::rejected(view, source, push, &why, branch.as_deref())).await?;
         Ok(AfterPush::Rest)
     }

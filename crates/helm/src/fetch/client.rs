@@ -86,7 +86,7 @@ impl Client {
             let own = authorization.filter(|_| url.origin() == first.origin());
             let answer = match self.send(&url, credentials.ca.as_deref(), own) {
                 // A private registry may keep its content in public storage.
-                Err(Failure::Invalid(_))
+                Err(Failure::Invalid(_) | Failure::Denied(_))
                     if credentials.ca.is_some() && !credentials.is_for_host(&url) =>
                 {
                     self.send(&url, None, own)?
@@ -120,7 +120,15 @@ impl Client {
                 Err(Failure::Unavailable(why))
             }
             status if status.is_server_error() => Err(Failure::Unavailable(why)),
-            _ => Err(format!("{why}: check the repository, the name and the version").into()),
+            status => {
+                let why = format!("{why}: check the repository, the name and the version");
+                // A chart is often published just after the commit that uses it.
+                Err(if status == StatusCode::NOT_FOUND {
+                    Failure::Unavailable(why)
+                } else {
+                    why.into()
+                })
+            }
         }
     }
 
@@ -129,7 +137,7 @@ impl Client {
             true => Failure::Unchecked(format!(
                 "{why}; sealed credentials are used only when their commit is applied"
             )),
-            false => Failure::Invalid(format!("{why}: {ADVICE}{more}")),
+            false => Failure::Denied(format!("{why}: {ADVICE}{more}")),
         }
     }
 

@@ -32,7 +32,10 @@ pub(super) fn pull(
     let mut registry = Registry::new(client, repository, name)?;
     let version = match range.exact() {
         Some(version) => version.to_owned(),
-        None => range.select(name, &registry.versions()?, String::as_str)?.clone(),
+        None => range
+            .select(name, &registry.versions()?, String::as_str)
+            .map_err(Failure::Unavailable)?
+            .clone(),
     };
     let layer = match pin {
         Some(pin) => format!("sha256:{}", pin.digest),

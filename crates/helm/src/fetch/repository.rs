@@ -29,9 +29,10 @@ pub(super) fn pull(
     range: &VersionRange,
 ) -> Result<(String, Vec<u8>), Failure> {
     let mut index = index(client, repository)?;
-    let entries =
-        index.entries.remove(name).ok_or_else(|| format!("{repository} has no chart {name}"))?;
-    let entry = range.select(name, &entries, |entry| &entry.version)?;
+    let unpublished = || Failure::Unavailable(format!("{repository} has no chart {name}"));
+    let entries = index.entries.remove(name).ok_or_else(unpublished)?;
+    let entry =
+        range.select(name, &entries, |entry| &entry.version).map_err(Failure::Unavailable)?;
     let url = entry.urls.first().and_then(|url| repository.join(url).ok());
     let url = url.ok_or_else(|| format!("{repository} has no URL for {name} {}", entry.version))?;
     let archive = match url.as_str().strip_prefix("oci://").and(url.path().rsplit_once('/')) {

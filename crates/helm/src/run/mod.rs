@@ -15,6 +15,8 @@ pub use lookup::Cluster;
 pub(crate) use lookup::{Lookups, Observed};
 pub use process::Helm;
 use serde_json::Value;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use self::endpoint::Endpoint;
 use crate::{Capabilities, failure::Failure, support::on_new_thread};
@@ -32,6 +34,9 @@ pub(crate) type Outcome = Result<String, String>;
 #[derive(Clone)]
 pub(crate) struct Runner<'a> {
     pub(crate) helm: &'a Helm,
+    /// One permit for each process that may run.
+    pub(crate) processes: &'a Semaphore,
+    pub(crate) cancellation: &'a CancellationToken,
     pub(crate) directory: &'a Path,
     pub(crate) capabilities: Capabilities,
     /// The number of runs so far.
@@ -67,6 +72,8 @@ impl Runner<'_> {
         // Without it, Helm 3 has built-in capabilities.
         arguments.extend(program.is_version_3.then_some("--validate"));
         on_new_thread(async || {
+            let permit = self.cancellation.run_until_cancelled(self.processes.acquire()).await;
+            let _permit = permit.ok_or_else(Failure::cancelled)?;
             let endpoint = Endpoint::bind().await?;
             fs::write(
                 self.directory.join(process::kubeconfig(endpoint.port)),
@@ -74,7 +81,7 @@ impl Runner<'_> {
             )?;
             let input = values.to_string();
             tokio::select! {
-                outcome = program.run(&arguments, self.directory, endpoint.port, &input) => outcome,
+                outcome = program.run(&arguments, self.directory, endpoint.port, &input, self.cancellation) => outcome,
                 error = endpoint.serve(&self.capabilities, lookups) => Err(error.into()),
             }
         })?

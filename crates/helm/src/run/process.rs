@@ -17,6 +17,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     process::{Child, Command},
 };
+use tokio_util::sync::CancellationToken;
 
 use crate::failure::Failure;
 
@@ -113,6 +114,7 @@ impl Program {
         directory: &Path,
         port: u16,
         input: &str,
+        cancellation: &CancellationToken,
     ) -> Result<Result<String, String>, Failure> {
         confine(&[&self.path, directory], port).map_err(io::Error::other)?;
         let mut command = command(&self.path);
@@ -124,10 +126,11 @@ impl Program {
         command.args(arguments).current_dir(directory);
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-        let outcome = tokio::time::timeout(RUN_TIME_MAX, communicate(&mut child, input)).await;
+        let running = tokio::time::timeout(RUN_TIME_MAX, communicate(&mut child, input));
+        let outcome = cancellation.run_until_cancelled(running).await;
         // The runtime ends with this run, so nothing else would reap the process.
         child.kill().await.unwrap_or_default();
-        outcome.map_err(|_| {
+        outcome.ok_or_else(Failure::cancelled)?.map_err(|_| {
             format!("Helm did not finish within {RUN_TIME_MAX:?}: check the loops in the templates")
         })?
     }

@@ -20,6 +20,8 @@ use render::helm::{
     ChartManifest, Release, ReleaseFailure, ReleaseOptions, ReleaseResult, RenderedRelease,
 };
 use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use self::rendering::Rendering;
 use crate::{
@@ -41,6 +43,10 @@ const CACHE_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of outputs of one release in memory.
 const CACHED_REVISIONS_MAX: usize = 6;
 
+/// Maximum number of Helm processes of one source, for its units together, and as many again for
+/// its previews. Each may take a core and 1 GiB.
+const PROCESSES_MAX: usize = 4;
+
 /// Whether a commit is trusted with confidential values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
@@ -57,12 +63,29 @@ pub struct Charts {
     network: Network,
     /// The newest first.
     cache: Mutex<VecDeque<Arc<RenderedRelease>>>,
+    apply_processes: Semaphore,
+    preview_processes: Semaphore,
 }
 
 impl Charts {
     /// Starts with an empty cache.
     pub fn new(helm: Helm, store: Store, network: Network) -> Self {
-        Self { helm, store, network, cache: Mutex::default() }
+        Self {
+            helm,
+            store,
+            network,
+            cache: Mutex::default(),
+            apply_processes: Semaphore::new(PROCESSES_MAX),
+            preview_processes: Semaphore::new(PROCESSES_MAX),
+        }
+    }
+
+    /// The permits for Helm processes. Previews never take those of a commit that is applied.
+    fn processes(&self, mode: Mode) -> &Semaphore {
+        match mode {
+            Mode::Apply => &self.apply_processes,
+            Mode::Preview => &self.preview_processes,
+        }
     }
 
     /// Removes old downloads that no revision refers to.
@@ -116,6 +139,8 @@ pub struct Session<'a> {
     mode: Mode,
     /// The APIs that the cluster has with this commit, as far as they are known.
     pub capabilities: Capabilities,
+    /// Ends the running Helm, and starts no other.
+    pub cancellation: CancellationToken,
     client: Client,
     start: Instant,
 }
@@ -133,6 +158,7 @@ impl<'a> Session<'a> {
             cluster,
             mode,
             capabilities,
+            cancellation: CancellationToken::new(),
             client: Client::new(charts.network),
             start: Instant::now(),
         }
@@ -220,6 +246,9 @@ impl<'a> Session<'a> {
     }
 
     fn check_limits(&self) -> Result<(), Failure> {
+        if self.cancellation.is_cancelled() {
+            return Err(Failure::cancelled());
+        }
         if self.start.elapsed() > COMMIT_TIME_MAX {
             let why = format!("rendering the commit's charts took more than {COMMIT_TIME_MAX:?}");
             return Err(Failure::Unavailable(why));

@@ -113,10 +113,17 @@ impl Rendering<'_, '_> {
         values: &ReleaseValues<'_>,
         is_rotation: bool,
     ) -> Result<Runs, ReleaseFailure> {
-        let (Session { charts, cluster, mode, capabilities, .. }, release) =
+        let (Session { charts, cluster, mode, capabilities, cancellation, .. }, release) =
             (&*self.session, self.release);
         let (directory, capabilities) = (prepared.directory.path(), capabilities.clone());
-        let mut runner = Runner { helm: &charts.helm, directory, capabilities, runs: 0 };
+        let mut runner = Runner {
+            helm: &charts.helm,
+            processes: charts.processes(*mode),
+            cancellation,
+            directory,
+            capabilities,
+            runs: 0,
+        };
         release.options.api_versions.iter().for_each(|api| runner.capabilities.add(api));
         let defaults = if release.options.prefers_defaults {
             prepared.chart.own_defaults()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
-use model::{CommitName, Problem};
+use model::{CommitName, Problem, ProblemReason};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -89,7 +89,8 @@ pub enum CommitState {
     Admitted,
     /// The rollout is updating pods.
     Progressing,
-    /// All objects of the commit are healthy.
+    /// All objects of the commit are healthy. With the reason `OthersNotReady`, workloads that it
+    /// did not change were not ready before it, and still are not.
     Healthy,
     /// The deadline was exceeded, or an object that was healthy no longer is.
     Degraded,
@@ -98,7 +99,8 @@ pub enum CommitState {
     Refused,
     /// A later commit replaced this commit before it became healthy.
     Superseded,
-    /// A freeze blocks the commit. The previous commit stays applied until the freeze ends.
+    /// A freeze blocks the commit (reason `Frozen`), or it waits for an input such as a chart. The
+    /// previous commit stays applied until then.
     Held,
 }
 
@@ -167,6 +169,11 @@ pub struct CommitStatus {
     /// them, as `Kind/namespace/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub prune_when_unused: Vec<String>,
+    /// The objects that have left a unit, and are deleted once it is known that they have not moved
+    /// to another unit. Each has the time at which its removal was first seen, in milliseconds
+    /// since the Unix epoch.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub deferred_deletions: BTreeMap<String, i64>,
     /// The rollout failure that caused the commit to be rolled back. The commit is not applied
     /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -181,6 +188,37 @@ pub struct CommitStatus {
 }
 
 impl CommitStatus {
+    /// The reason of a healthy commit while its [`CommitRollout::earlier_faults`] last.
+    pub const OTHERS_NOT_READY: &str = "OthersNotReady";
+
+    /// Whether the commit waits for an input, such as a chart or a CustomResourceDefinition.
+    pub fn is_waiting(&self) -> bool {
+        self.state == CommitState::Held && self.hold.is_none()
+    }
+
+    /// Whether a freeze blocks the commit.
+    pub fn is_frozen(&self) -> bool {
+        self.state == CommitState::Held && self.hold.is_some()
+    }
+
+    /// Whether only a freeze or unapproved deletions keep the commit from being applied.
+    pub fn awaits_approval(&self) -> bool {
+        let is_deletion = |problem: &Problem| problem.reason() == ProblemReason::UnapprovedDeletion;
+        let is_only_deletion = !self.problems.is_empty() && self.problems.iter().all(is_deletion);
+        self.is_frozen() || (self.state == CommitState::Refused && is_only_deletion)
+    }
+
+    /// Whether the commit is healthy although other workloads of its source are not.
+    pub fn has_earlier_faults(&self) -> bool {
+        self.state == CommitState::Healthy && self.reason == Self::OTHERS_NOT_READY
+    }
+
+    /// Whether an object was not ready before the commit, which did not change it.
+    pub fn is_earlier_fault(&self, key: &model::Key) -> bool {
+        let faults = self.rollout.as_ref().map(|rollout| &rollout.earlier_faults);
+        faults.is_some_and(|faults| !faults.is_empty() && faults.contains(&key.to_path()))
+    }
+
     /// The rollback that waits for a person to decide, if there is one.
     pub fn pending_rollback(&self) -> Option<&BlockedRollback> {
         self.rollout.as_ref()?.blocked.as_ref().filter(|blocked| blocked.pending)

@@ -40,7 +40,7 @@ impl CommitTally {
             {
                 *self.failed.entry(status.reason.clone()).or_default() += 1;
             }
-            CommitState::Superseded => self.succeeded += 1,
+            CommitState::Superseded | CommitState::Healthy => self.succeeded += 1,
             _ if status.timings.healthy_at.is_some() => self.succeeded += 1,
             _ => {}
         }

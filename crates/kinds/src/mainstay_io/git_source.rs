@@ -99,12 +99,24 @@ pub struct GitSourceSpec {
     /// The sources that this source depends on. A new commit is applied once each of them has
     /// applied its latest commit and is healthy. A dependency with the same repository and
     /// reference must have seen the same commit. The applied commit is never blocked. Applies only
-    /// to sources defined by a `GitSource` in Git.
+    /// to sources defined by a `GitSource` in Git. A unit has the units that its `.mainstay.yaml`
+    /// names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<String>,
     /// Whether to stop applying new commits from the source. Its objects keep running.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub suspend: bool,
+}
+
+impl GitSourceSpec {
+    /// The host and the path of the repository, which are the same for its HTTPS and SSH URLs.
+    pub fn repository(&self) -> (&str, &str) {
+        let rest = self.url.split_once("://").map_or(self.url.as_str(), |(_, rest)| rest);
+        let separators: &[char] = if rest.len() < self.url.len() { &['/'] } else { &['/', ':'] };
+        let (authority, path) = rest.split_once(separators).unwrap_or((rest, ""));
+        let host = authority.rsplit('@').next().unwrap_or_default();
+        (host, path.trim_matches('/').trim_end_matches(".git"))
+    }
 }
 
 /// The deadline for commits that change a path.

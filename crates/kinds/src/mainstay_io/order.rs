@@ -18,6 +18,9 @@ pub const HOOK_SCOPE: &str = "mainstay.io/hook-scope";
 /// The annotation that, with the value `Namespace`, keeps an object's wave and dependencies from
 /// blocking other namespaces.
 pub const ORDER_SCOPE: &str = "mainstay.io/order-scope";
+
+/// The annotation with the source or unit that may take an object over. Its owner never prunes it.
+pub const HAND_OVER_TO: &str = "mainstay.io/hand-over-to";
 const HELM_POLICY: &str = "helm.sh/resource-policy";
 const HELM_HOOK: &str = "helm.sh/hook";
 const HELM_WEIGHT: &str = "helm.sh/hook-weight";
@@ -163,7 +166,7 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
     let has_label = |name: &str, wanted: &str| {
         label(object, name).is_some_and(|v| v.eq_ignore_ascii_case(wanted))
     };
-    order.keep = has_label(PRUNE, "disabled");
+    order.keep = has_label(PRUNE, "disabled") || object.annotation(HAND_OVER_TO).is_some();
     if has_label(RECONCILE, "disabled") {
         order.apply = Apply::Never;
     }

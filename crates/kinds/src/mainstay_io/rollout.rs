@@ -46,6 +46,10 @@ pub struct CommitRollout {
     /// pod with it yet. If such a pod fails, the failure is attributed to this commit.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_restarted: Vec<String>,
+    /// The workloads and custom resources that were not ready before this commit, and that it did
+    /// not change. They do not degrade it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub earlier_faults: BTreeSet<String>,
     /// The IDs of the commits that this commit reverts, or that commits applied with it revert.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reverts: Vec<String>,

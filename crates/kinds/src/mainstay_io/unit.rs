@@ -36,7 +36,7 @@ impl GitSourceSpec {
     }
 
     /// The spec of one unit: that of its parent, restricted to the unit's directory. The parent
-    /// waits for the dependencies on behalf of all units.
+    /// waits for its own dependencies on behalf of all units.
     pub fn of_unit(&self, folder: &str) -> Self {
         Self { path: self.path_of(folder), atomic: None, depends_on: Vec::new(), ..self.clone() }
     }

@@ -21,6 +21,10 @@ fn large_commit() -> Candidate {
     }
     Candidate {
         recovered: Vec::new(),
+        deferred: Default::default(),
+        is_complete: true,
+        awaited: None,
+        is_repeat: false,
         commit,
         spec: kinds::CommitSpec { source: "main".into(), ..Default::default() },
         seen_at: at(60),

@@ -134,7 +134,9 @@ fn only_an_operation_is_applied_while_the_remote_is_down() {
     let (down, protected) = (CommitFailure::not_now("down"), CommitFailure::Forbidden("no".into()));
     assert_eq!(after(WriteKind::Operation, down.clone()), Ok(WriteWork::Apply(first())));
     assert_eq!(after(WriteKind::Change, down.clone()), Err(down));
-    assert_eq!(after(WriteKind::Operation, protected.clone()), Err(protected));
+    assert_eq!(after(WriteKind::Operation, protected.clone()), Ok(WriteWork::Apply(first())));
+    assert_eq!(after(WriteKind::Freeze, protected.clone()), Ok(WriteWork::Apply(first())));
+    assert_eq!(after(WriteKind::Change, protected.clone()), Err(protected));
 }
 
 #[test]

@@ -24,7 +24,11 @@ impl World {
     fn new(has_branch: bool, pushes_per_minute: usize) -> Self {
         let policy =
             PublishPolicy { has_branch, pushes_per_minute: NonZero::new(pushes_per_minute) };
-        let chat = NotificationReceiver { name: "chat".to_owned(), kind: NoticeKind::Slack };
+        let chat = NotificationReceiver {
+            name: "chat".to_owned(),
+            kind: NoticeKind::Slack,
+            sources: Vec::new(),
+        };
         let publisher = Publisher::new(vec![chat]).with_policy(policy);
         Self { cluster: Cluster::web(), publisher, log: Vec::new(), is_remote_up: true }
     }

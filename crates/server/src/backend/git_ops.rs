@@ -4,28 +4,28 @@ use std::sync::Arc;
 
 use apiserver::{
     CommitFailure, DisownReport, DisownRequest, Draft, Failure, GitOpsBackend, Peer,
-    RollbackRequest, WriteRequest, cli_routes::RollbackReport,
+    PromoteRequest, RollbackRequest, WriteRequest, cli_routes::RollbackReport,
 };
 use axum::{body::Bytes, http::HeaderMap};
 use futures_util::{FutureExt, future::BoxFuture};
 use git::hook::HookMessage;
-use gitops::{PlanMode, SourceSync};
+use gitops::{PlanMode, SourceSync, cancel_on_drop};
+use kinds::GitSource;
 use model::{CommitId, CommitName, MAIN_SOURCE};
 use report::{BranchLine, PlanReport, manifest::ManifestReport};
 
 use super::Backend;
-use crate::http::leader_client::{SyncScope, forward_commit, forward_draft, forward_rollback};
+use crate::http::leader_client::{
+    SyncScope, forward_commit, forward_draft, forward_rollback, forward_sync,
+};
 
 impl GitOpsBackend for Backend {
     fn contains(&self, of: CommitName, commit: CommitId) -> BoxFuture<'_, bool> {
-        let mirror = match of.is_main() {
-            true => Some(self.mirror.clone()),
-            false => self.nudge.sources.mirror(&of.source),
-        };
-        let Some(mirror) = mirror else { return async { false }.boxed() };
-        let ask = move || mirror.reader()?.contains(&of.id, &commit);
-        let answer = tokio::task::spawn_blocking(ask);
-        async move { matches!(answer.await, Ok(Ok(true))) }.boxed()
+        async move {
+            let Ok(repository) = self.repository(&of.source) else { return false };
+            repository.contains(of.id, commit).await
+        }
+        .boxed()
     }
 
     fn plan(
@@ -34,22 +34,26 @@ impl GitOpsBackend for Backend {
         revision: String,
         merged: bool,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        async move { self.source(&source)?.plan_revision(revision, merged).await }.boxed()
+        cancel_on_drop(async move { self.planner(&source)?.plan_revision(revision, merged).await })
+            .boxed()
     }
 
     fn difference(&self, commit: CommitName) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        async move {
+        cancel_on_drop(async move {
             let found =
                 self.source(&commit.source)?.difference(&commit.id, &self.store.view()).await;
             found.map_err(|e| Failure::unavailable(e.to_string()))
-        }
+        })
         .boxed()
     }
 
-    fn branches(&self) -> BoxFuture<'_, Result<Vec<BranchLine>, Failure>> {
-        let head = self.store.view().head().map(|head| head.commit.clone());
-        let found = gitops::branches(self.mirror.clone(), head, self.store.is_leader());
-        async move { found.await.map_err(|e| Failure::unavailable(e.to_string())) }.boxed()
+    fn branches(&self, source: String) -> BoxFuture<'_, Result<Vec<BranchLine>, Failure>> {
+        async move {
+            // The plans of a branch are about all units, which other users may own.
+            let found = self.top_level(&source)?.branches().await;
+            found.map_err(|e| Failure::unavailable(e.to_string()))
+        }
+        .boxed()
     }
 
     fn receive(
@@ -58,7 +62,7 @@ impl GitOpsBackend for Backend {
         new: CommitId,
         pack: Bytes,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        self.main_source.plan_pack(old, new, pack, PlanMode::Pushed).boxed()
+        cancel_on_drop(self.main_source.plan_pack(old, new, pack, PlanMode::Pushed)).boxed()
     }
 
     fn compare(
@@ -70,15 +74,28 @@ impl GitOpsBackend for Backend {
         merged: bool,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
         let look = if merged { PlanMode::Merged } else { PlanMode::Drafted };
-        async move { self.source(&source)?.plan_pack(old, new, pack, look).await }.boxed()
+        cancel_on_drop(async move { self.planner(&source)?.plan_pack(old, new, pack, look).await })
+            .boxed()
     }
 
     fn rollback(&self, request: RollbackRequest) -> BoxFuture<'_, Result<RollbackReport, Failure>> {
         self.roll_back(request).boxed()
     }
 
-    fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        self.sync_after(self.main_source.promote(revision, who)).boxed()
+    fn promote(
+        &self,
+        request: PromoteRequest,
+        who: Peer,
+    ) -> BoxFuture<'_, Result<CommitId, Failure>> {
+        let PromoteRequest { source, revision, commit } = request;
+        self.sync_after(
+            async move { self.top_level(&source)?.promote(revision, commit, who).await },
+        )
+        .boxed()
+    }
+
+    fn sync(&self, source: String) -> BoxFuture<'_, Result<(), Failure>> {
+        self.sync_again(source).boxed()
     }
 
     fn enable_monitoring(
@@ -95,10 +112,10 @@ impl GitOpsBackend for Backend {
         reason: String,
         who: Peer,
     ) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        if commit.is_main() {
-            return self.sync_after(self.main_source.approve(commit, reason, who)).boxed();
-        }
-        self.sync_after(self.nudge.sources.approve(commit, reason, who)).boxed()
+        self.sync_after(async move {
+            self.repository(&commit.source)?.approve(commit, reason, who).await
+        })
+        .boxed()
     }
 
     fn commit(&self, request: WriteRequest) -> BoxFuture<'_, Result<CommitId, CommitFailure>> {
@@ -147,12 +164,12 @@ impl GitOpsBackend for Backend {
     }
 
     fn manifest(&self, key: model::Key) -> BoxFuture<'_, Result<Option<ManifestReport>, Failure>> {
-        async move {
+        cancel_on_drop(async move {
             let view = self.store.view();
             let Some(origin) = view.origin(&key) else { return Ok(None) };
             let found = self.source(&origin.source)?.manifest(key, &view).await;
             found.map_err(|e| Failure::unavailable(e.to_string()))
-        }
+        })
         .boxed()
     }
 
@@ -164,6 +181,45 @@ impl GitOpsBackend for Backend {
 impl Backend {
     fn source(&self, name: &str) -> Result<Arc<SourceSync>, Failure> {
         self.nudge.sources.sync_of(&self.main_source, name)
+    }
+
+    fn repository(&self, name: &str) -> Result<Arc<SourceSync>, Failure> {
+        self.nudge.sources.repository_of(&self.main_source, name)
+    }
+
+    fn planner(&self, name: &str) -> Result<Arc<SourceSync>, Failure> {
+        self.nudge.sources.planner_of(&self.main_source, name)
+    }
+
+    /// As [`repository`](Self::repository), but refuses a unit.
+    fn top_level(&self, name: &str) -> Result<Arc<SourceSync>, Failure> {
+        let view = self.store.view();
+        match view.get::<GitSource>("", name).and_then(GitSource::parent) {
+            Some(parent) => Err(Failure::bad_request(format!(
+                "{name} is a unit, which has no branches of its own: use source {parent}"
+            ))),
+            None => self.repository(name),
+        }
+    }
+
+    /// Syncs a source now, on the leader.
+    async fn sync_again(&self, source: String) -> Result<(), Failure> {
+        let result = if self.store.is_leader() {
+            // The task continues if the client disconnects.
+            let (main, sources) = (self.main_source.clone(), self.nudge.sources.clone());
+            let task = tokio::spawn(async move { sources.sync_again(&main, &source).await });
+            task.await.map_err(|e| Failure::internal(e.to_string()))?
+        } else {
+            let (tls, leader) = (self.agent_tls.borrow().clone(), self.leader()?);
+            forward_sync(tls, &leader, &source).await.map_err(|e| no_response(&e))?
+        };
+        result.map_err(|failure| failure_of("sync", failure))?;
+        self.store.barrier().await.map(drop).map_err(|e| Failure::unavailable(e.to_string()))
+    }
+
+    fn leader(&self) -> Result<raft::Member, Failure> {
+        let leader = self.store.roles().borrow().leader.clone();
+        leader.ok_or_else(|| Failure::unavailable("no leader is elected"))
     }
 
     /// Creates a commit, on the leader: here or through a request to it.
@@ -211,22 +267,11 @@ impl Backend {
             let task = tokio::spawn(async move { sources.rollback(&main, request).await });
             task.await.map_err(|e| Failure::internal(e.to_string()))?
         } else {
-            let leader = self.store.roles().borrow().leader.clone();
-            let leader = leader.ok_or_else(|| Failure::unavailable("no leader is elected"))?;
-            let tls = self.agent_tls.borrow().clone();
-            let answer = forward_rollback(tls, &leader, &request).await;
-            answer
-                .map_err(|e| Failure::unavailable(format!("the leader did not respond: {e:#}")))?
+            let (tls, leader) = (self.agent_tls.borrow().clone(), self.leader()?);
+            forward_rollback(tls, &leader, &request).await.map_err(|e| no_response(&e))?
         };
         self.nudge.send(SyncScope::All);
-        result.map_err(|failure| match failure {
-            CommitFailure::Refused(problems) => {
-                Failure::invalid("the rollback would be rejected", problems)
-            }
-            CommitFailure::Unavailable(why) => Failure::unavailable(why),
-            CommitFailure::Forbidden(why) | CommitFailure::OverQuota(why) => Failure::conflict(why),
-            other => Failure::internal(format!("{other:?}")),
-        })
+        result.map_err(|failure| failure_of("rollback", failure))
     }
 
     /// Waits for a push, and requests a sync if it succeeded.
@@ -267,5 +312,20 @@ impl Backend {
             }
             HookMessage::Oversized => Err(Failure::bad_request("the webhook payload is too large")),
         }
+    }
+}
+
+fn no_response(error: &anyhow::Error) -> Failure {
+    Failure::unavailable(format!("the leader did not respond: {error:#}"))
+}
+
+fn failure_of(action: &str, failure: CommitFailure) -> Failure {
+    match failure {
+        CommitFailure::Refused(problems) => {
+            Failure::invalid(format!("the {action} would be rejected"), problems)
+        }
+        CommitFailure::Unavailable(why) => Failure::unavailable(why),
+        CommitFailure::Forbidden(why) | CommitFailure::OverQuota(why) => Failure::conflict(why),
+        other => Failure::internal(format!("{other:?}")),
     }
 }

@@ -1,6 +1,6 @@
 //! Signs and verifies bearer tokens.
 
-use apiserver::{Failure, TokenBackend};
+use apiserver::{Failure, LoginProvider, LoginRequest, LoginTokens, TokenBackend};
 use futures_util::{FutureExt, future::BoxFuture};
 use serde_json::Value;
 
@@ -19,6 +19,14 @@ impl TokenBackend for Backend {
 
     fn log_in<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Option<apiserver::User>> {
         async move { self.settings.active().issuers.log_in(token).await }.boxed()
+    }
+
+    fn login_providers(&self) -> BoxFuture<'_, Vec<LoginProvider>> {
+        async move { self.settings.active().issuers.login_providers().await }.boxed()
+    }
+
+    fn exchange_login(&self, request: LoginRequest) -> BoxFuture<'_, Result<LoginTokens, Failure>> {
+        async move { self.settings.active().issuers.exchange_login(request).await }.boxed()
     }
 
     fn token_keys(&self) -> Vec<Value> {

@@ -27,7 +27,8 @@ use state::Entry;
 use crate::{
     SERVERS_GROUP, Store,
     http::leader_client::{
-        COMMIT_PATH, DRAFT_PATH, PATH, ROLLBACK_PATH, SOURCE_ROLLBACK_PATH, SYNC_PATH, SyncScope,
+        COMMIT_PATH, DRAFT_PATH, PATH, ROLLBACK_PATH, SOURCE_ROLLBACK_PATH, SOURCE_SYNC_PATH,
+        SYNC_PATH, SyncScope,
     },
     leader_tasks::{
         presence,
@@ -61,6 +62,7 @@ pub(crate) fn router(store: Store, main_source: Arc<SourceSync>, nudge: SyncTrig
     let rollbacks = Router::new()
         .route(ROLLBACK_PATH, post(rollback))
         .route(SOURCE_ROLLBACK_PATH, post(rollback))
+        .route(SOURCE_SYNC_PATH, post(sync_source))
         .with_state((main_source, nudge.sources.clone()));
     let syncs = Router::new()
         .route(SYNC_PATH, post(sync))
@@ -154,6 +156,16 @@ async fn rollback(
     check(peer.as_ref())?;
     let made = tokio::spawn(async move { sources.rollback(&main_source, request).await });
     made.await.map(Json).map_err(|e| Failure::internal(e.to_string()))
+}
+
+async fn sync_source(
+    State((main_source, sources)): State<(Arc<SourceSync>, Arc<Sources>)>,
+    peer: Option<Extension<Peer>>,
+    Json(source): Json<String>,
+) -> Result<Json<Result<(), CommitFailure>>, Failure> {
+    check(peer.as_ref())?;
+    let task = tokio::spawn(async move { sources.sync_again(&main_source, &source).await });
+    task.await.map(Json).map_err(|e| Failure::internal(e.to_string()))
 }
 
 async fn sync(

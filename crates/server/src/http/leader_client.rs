@@ -26,6 +26,9 @@ pub(crate) const SOURCE_ROLLBACK_PATH: &str = "/mainstay/v1/leader-source-rollba
 /// The path for sync requests, which specify where new commits may be.
 pub(crate) const SYNC_PATH: &str = "/mainstay/v1/look";
 
+/// The path for `mainstay sync`, which waits for the result.
+pub(crate) const SOURCE_SYNC_PATH: &str = "/mainstay/v1/leader-sync";
+
 /// The path for drafts: the changes that a write would make.
 pub(crate) const DRAFT_PATH: &str = "/mainstay/v1/draft";
 
@@ -64,6 +67,16 @@ pub(crate) async fn request_sync(
     let limit = Duration::from_secs(RESPONSE_SECONDS_MAX);
     let body = serde_json::to_vec(&news)?;
     exchange(tls, &leader.address, SYNC_PATH, body, limit).await
+}
+
+/// Asks the leader to sync a source now.
+pub(crate) async fn forward_sync(
+    tls: Arc<ClientConfig>,
+    leader: &Member,
+    source: &str,
+) -> anyhow::Result<Result<(), CommitFailure>> {
+    let limit = Duration::from_secs(COMMIT_SECONDS_MAX);
+    exchange(tls, &leader.address, SOURCE_SYNC_PATH, serde_json::to_vec(source)?, limit).await
 }
 
 /// Asks the leader for the draft of a commit.

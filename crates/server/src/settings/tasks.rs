@@ -73,7 +73,11 @@ pub(crate) fn spawn(
     loops.spawn(restarter.run(&[Section::Notify], |server, active, stop| {
         let notify = active.config.notify.iter();
         let hearers = notify
-            .map(|to| NotificationReceiver { name: to.name.clone(), kind: to.kind })
+            .map(|to| NotificationReceiver {
+                name: to.name.clone(),
+                kind: to.kind,
+                sources: to.sources.clone(),
+            })
             .collect();
         let source = &active.config.source;
         let (store, mirror) = (server.store.shared(), server.mirror.clone());

@@ -130,6 +130,8 @@ pub(crate) fn schemas() -> BTreeMap<String, Value> {
         ("server", schema::<Member>()),
         ("keys", schema::<report::KeysReport>()),
         ("rollback", schema::<RollbackReport>()),
+        ("sync", schema::<crate::apiserver::applications::SyncReport>()),
+        ("application", schema::<report::applications::ApplicationReport>()),
         ("volumes", schema::<Vec<report::ClaimLine>>()),
         ("rebalance", schema::<report::RebalanceReport>()),
         ("tree", schema::<report::TreeReport>()),

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// An example call of each subcommand.
-pub(crate) const EXAMPLES: [&str; 62] = [
+pub(crate) const EXAMPLES: [&str; 63] = [
     "mainstay dev --detach",
     "mainstay dev status",
     "mainstay dev url web -n shop",
@@ -42,6 +42,7 @@ pub(crate) const EXAMPLES: [&str; 62] = [
     "mainstay why deployment/web -n shop",
     "mainstay tree",
     "mainstay wait HEAD --timeout 5m",
+    "mainstay sync --source team-a",
     "mainstay promote staging",
     "mainstay rollback",
     "mainstay approve --reason \"the old shop is closed\"",

@@ -44,10 +44,9 @@ pub(super) struct Servers {
     pub(super) scope: Option<Scope>,
 }
 
-/// One namespace, and its own source.
+/// One namespace.
 pub(super) struct Scope {
     pub(super) namespace: String,
-    pub(super) source: Option<String>,
 }
 
 impl Scope {
@@ -55,13 +54,9 @@ impl Scope {
     pub(super) fn limit(&self, uri: &Uri) -> Option<Uri> {
         uri.path().strip_prefix("/mainstay/v1/")?;
         let pairs = uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
-        let pairs = pairs.filter(|pair| self.source.is_none() || *pair != "source=main");
         let mut pairs: Vec<String> = pairs.map(str::to_owned).collect();
-        for (name, value) in
-            [("namespace=", Some(&self.namespace)), ("source=", self.source.as_ref())]
-        {
-            let is_named = pairs.iter().any(|pair| pair.starts_with(name));
-            pairs.extend(value.filter(|_| !is_named).map(|v| format!("{name}{}", quoted(v))));
+        if !pairs.iter().any(|pair| pair.starts_with("namespace=")) {
+            pairs.push(format!("namespace={}", quoted(&self.namespace)));
         }
         format!("{}?{}", uri.path(), pairs.join("&")).parse().ok()
     }

@@ -52,10 +52,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let client = command.access.client()?;
     let namespace = command.namespaces.select(&client).await?;
     let mut servers = Servers::of(client).await?;
-    servers.scope = namespace.map(|(namespace, status)| Scope {
-        namespace,
-        source: status.own_source.map(|own| own.name),
-    });
+    servers.scope = namespace.map(|(namespace, _)| Scope { namespace });
     let taken = |e: std::io::Error| {
         Error::yours(format!(
             "cannot listen on 127.0.0.1:{}: {e}",

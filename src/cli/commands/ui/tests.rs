@@ -109,12 +109,12 @@ async fn ui_proxy_requires_its_cookie_and_fails_over_to_another_server() {
 }
 
 #[test]
-fn requests_of_the_web_ui_are_limited_to_the_namespace_and_its_source() {
-    let scope = super::Scope { namespace: "shop".into(), source: Some("team".into()) };
+fn requests_of_the_web_ui_are_limited_to_the_namespace_and_keep_their_source() {
+    let scope = super::Scope { namespace: "shop".into() };
     let limited = |uri: &str| scope.limit(&uri.parse().unwrap()).map(|uri| uri.to_string());
     let commits = limited("/mainstay/v1/commits?source=main");
-    assert_eq!(commits.unwrap(), "/mainstay/v1/commits?namespace=shop&source=team");
+    assert_eq!(commits.unwrap(), "/mainstay/v1/commits?source=main&namespace=shop");
     let events = limited("/mainstay/v1/events?namespace=other");
-    assert_eq!(events.unwrap(), "/mainstay/v1/events?namespace=other&source=team");
+    assert_eq!(events.unwrap(), "/mainstay/v1/events?namespace=other");
     assert_eq!(limited("/api/v1/pods"), None);
 }

@@ -40,8 +40,7 @@ pub(crate) struct LocalCommit {
 
 /// The timeout for one remote operation of a write.
 pub(super) fn remote_timeout(kind: WriteKind) -> Duration {
-    let is_operation = kind == WriteKind::Operation;
-    Duration::from_secs(if is_operation { OPERATION_SECONDS_MAX } else { PUSH_SECONDS_MAX })
+    Duration::from_secs(if kind.is_urgent() { OPERATION_SECONDS_MAX } else { PUSH_SECONDS_MAX })
 }
 
 impl SourceSync {
@@ -120,7 +119,13 @@ impl SourceSync {
         let (base, id) = (base.unwrap_or_else(|| parent.clone()), commit.id.clone());
         let delivery =
             self.in_repository(view, move |r| r.mirror.deliver(&base, &id, remote_timeout(kind)));
-        match delivery.await.map_err(unavailable)?.map_err(|error| of_git(&error))? {
+        let delivery = match delivery.await.map_err(unavailable)? {
+            Err(error) if error.is_rejection() && !kind.is_urgent() => {
+                return Err(self.propose_write(&commit.id, &error).await);
+            }
+            result => result.map_err(|error| of_git(&error))?,
+        };
+        match delivery {
             Delivery::Done => Ok(PushEnd::Done(commit.id)),
             Delivery::Moved => Ok(PushEnd::Moved),
             // An error would imply that nothing happened, but the push may have succeeded.

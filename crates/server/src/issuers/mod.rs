@@ -1,6 +1,8 @@
 //! Authenticates users by ID tokens from identity providers (OpenID Connect): fetches the
 //! providers' keys and verifies signatures. [`config::JwtRules`] maps a token to a user.
 
+mod web_login;
+
 use std::{
     collections::BTreeMap,
     sync::{
@@ -23,6 +25,7 @@ use rustls::ClientConfig;
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::web_login::{Endpoints, WebClient};
 use super::{Error, clock};
 
 /// Time after which a provider's keys are refetched, so that a removed key stops being accepted.
@@ -57,6 +60,7 @@ struct Issuer {
     rules: JwtRules,
     algorithms: Vec<String>,
     source: KeySource,
+    web_client: Option<WebClient>,
     /// The distributed groups by the token's claims, with the time of their fetch.
     groups: Mutex<BTreeMap<String, (Value, Instant)>>,
     logins: AtomicU64,
@@ -139,7 +143,21 @@ impl Issuer {
         };
         let source = KeySource::new(&issuer.url, issuer.discovery_url.clone(), tls);
         let (groups, logins, refusals) = Default::default();
-        Ok(Self { url: issuer.url.clone(), rules, algorithms, source, groups, logins, refusals })
+        let web_client = config
+            .web_login
+            .as_ref()
+            .map(|login| WebClient::new(login, &issuer.audiences))
+            .transpose()?;
+        Ok(Self {
+            url: issuer.url.clone(),
+            rules,
+            algorithms,
+            source,
+            web_client,
+            groups,
+            logins,
+            refusals,
+        })
     }
 
     async fn log_in(&self, token: &SignedToken<'_>) -> Result<User, String> {
@@ -194,6 +212,8 @@ struct KeySource {
     tls: Arc<ClientConfig>,
     /// The keys, and the time at which they were fetched.
     known: Mutex<Option<(Arc<IssuerKeys>, Instant)>>,
+    /// The endpoints in the configuration document, as of the last fetch.
+    endpoints: Mutex<Endpoints>,
     /// The last fetch, and why it failed. The lock holder fetches.
     last: tokio::sync::Mutex<Option<(Instant, String)>>,
 }
@@ -203,12 +223,13 @@ type LastFetch<'a> = tokio::sync::MutexGuard<'a, Option<(Instant, String)>>;
 impl KeySource {
     fn new(issuer: &str, document: Option<String>, tls: Arc<ClientConfig>) -> Self {
         let usual = || format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let (known, last) = Default::default();
+        let (known, endpoints, last) = Default::default();
         Self {
             issuer: issuer.to_owned(),
             document: document.unwrap_or_else(usual),
             tls,
             known,
+            endpoints,
             last,
         }
     }
@@ -302,6 +323,8 @@ impl KeySource {
         struct Configuration {
             issuer: String,
             jwks_uri: String,
+            #[serde(flatten)]
+            endpoints: Endpoints,
         }
         let until = Instant::now() + FETCH_MAX;
         let document = self.read(&self.document, until).await?;
@@ -313,6 +336,7 @@ impl KeySource {
                 "{document} specifies issuer {issuer:?}; set issuer.url to exactly that value"
             ));
         }
+        *self.endpoints.lock().unwrap_or_else(PoisonError::into_inner) = found.endpoints;
         let keys = self.read(&found.jwks_uri, until).await?;
         IssuerKeys::read(&keys).map_err(|why| format!("{}: {why}", found.jwks_uri))
     }
@@ -362,9 +386,15 @@ mod tests {
             }
         })
         .await;
-        let (issuer, document, known, last) = Default::default();
-        let source =
-            KeySource { issuer, document, tls: host.anchors.client().unwrap(), known, last };
+        let (issuer, document, known, endpoints, last) = Default::default();
+        let source = KeySource {
+            issuer,
+            document,
+            tls: host.anchors.client().unwrap(),
+            known,
+            endpoints,
+            last,
+        };
         let until = Instant::now() + Duration::from_secs(60);
         let read = async |path: &str| source.read(&format!("{}{path}", host.url), until).await;
         assert_eq!(read("/moved").await.unwrap(), b"keys");
