@@ -2,38 +2,36 @@
 groups:
   - name: mainstay
     rules:
+      # A source with units has the worst state of its units, so it counts only while no unit is rejected.
+      # Unlike sources, units have no mainstay_source_ready.
       - alert: MainstayCommitRefused
-        expr: max(mainstay_commit_state{state="Refused"}) == 1
+        expr: >-
+          max by (source) (
+            mainstay_source_commit_state{state="Refused"}
+            or mainstay_source_state{state="Rejected"} unless on ()
+              (mainstay_source_commit_state{state="Refused"} == 1 unless on (source) mainstay_source_ready)
+          ) == 1
         labels: { severity: warning }
         annotations:
-          summary: The latest commit was rejected; the last good commit stays applied
+          summary: "The latest commit of {{ $labels.source }} was rejected; the last good commit stays applied"
           runbook: docs/operations/alerts.md#mainstaycommitrefused
-          description: "`mainstay status` shows the file, line and field of each problem."
+          description: "`kubectl describe gitsource {{ $labels.source }}` shows the file, line and field of each problem."
+      # The source's state keeps this firing after a commit that leaves the broken workload alone.
+      # The sum drops sources with units, which have no commit state.
+      # MainstayRollbackBlocked replaces this alert, except for main, where existing routes may rely on it.
       - alert: MainstayCommitDegraded
-        expr: max(mainstay_commit_state{state="Degraded"}) == 1
+        expr: >-
+          (
+            max by (source) (mainstay_source_commit_state{state="Degraded"})
+            + max by (source) (mainstay_source_state{state="Degraded"})
+            unless on (source) mainstay_rollback_blocked{source!="main"}
+          ) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The latest commit is degraded; it is still applied, or it is held after a failed rollout
+          summary: "Source {{ $labels.source }} is degraded; a rollout has failed, or a workload is down"
           runbook: docs/operations/alerts.md#mainstaycommitdegraded
-          description: "Run `mainstay status` and `mainstay why <object>` to find the cause."
-      - alert: MainstayCommitHeld
-        expr: max(mainstay_commit_state{state="Held"}) == 1
-        labels: { severity: info }
-        annotations:
-          summary: The latest commit is blocked by a freeze; the last good commit stays applied
-          runbook: docs/operations/alerts.md#mainstaycommitheld
-          description: "`mainstay status` shows the freeze's reason and end time; `mainstay thaw` lifts it."
-      # Uses the last known values, so that a server outage neither resolves nor fires this alert.
-      - alert: MainstayCommitReverted
-        expr: >-
-          sum(max by (reason) (last_over_time(mainstay_reverts_total[1h])))
-          > (sum(max by (reason) (last_over_time(mainstay_reverts_total[1d] offset 1h))) or vector(0))
-        labels: { severity: warning }
-        annotations:
-          summary: A commit was rolled back in the last hour because its rollout failed
-          runbook: docs/operations/alerts.md#mainstaycommitreverted
-          description: "`mainstay history` shows the commit; the revert commit on the branch gives the reason."
+          description: "Run `mainstay history --source {{ $labels.source }}`, `mainstay status` and `mainstay why <object>` to find the cause."
       - alert: MainstaySourceNotReady
         expr: min by (source) (mainstay_source_ready) == 0
         for: 5m
@@ -53,7 +51,7 @@ groups:
         expr: max by (source, commit, object) (mainstay_rollback_blocked) == 1
         labels: { severity: critical }
         annotations:
-          summary: "The rollout of {{ $labels.commit }} failed, and {{ or $labels.object \"an invalid revert\" }} prevents an automatic rollback"
+          summary: "The rollout of {{ $labels.commit }} in {{ $labels.source }} failed, and {{ or $labels.object \"an invalid revert\" }} prevents an automatic rollback"
           runbook: docs/operations/alerts.md#mainstayrollbackblocked
           description: "`mainstay rollback --failed {{ $labels.commit }} --source {{ $labels.source }}` reverts the commits at fault; add --dry-run to see the risks. If the revert has a conflict or is invalid, `mainstay status` shows the Git command."
       - alert: MainstayNoLeader
@@ -182,6 +180,53 @@ groups:
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.pod }} ({{ $labels.container }}) is restarting frequently"
           runbook: docs/operations/alerts.md#mainstaycontainerrestarts
+  - name: mainstay-commits
+    rules:
+      # A waiting commit is Held too. The state Unreachable hides which of the two it is, so the past decides.
+      - alert: MainstayCommitHeld
+        expr: >-
+          max by (source) (mainstay_source_commit_state{state="Held"}) == 1
+          and on (source) (
+            mainstay_source_state{state="Frozen"} == 1
+            or mainstay_source_state{state="Unreachable"} == 1
+              unless on (source) last_over_time(mainstay_source_commit_waiting[1d])
+          )
+        labels: { severity: info }
+        annotations:
+          summary: "The latest commit of {{ $labels.source }} is blocked by a freeze; the last good commit stays applied"
+          runbook: docs/operations/alerts.md#mainstaycommitheld
+          description: "`mainstay status` shows the freeze's reason and end time; `mainstay thaw` lifts it."
+      # Has no commit label, so that further pushes do not restart the 15 minutes.
+      # A source with units counts only for its own dependsOn. A source that is waited for has its own alerts.
+      - alert: MainstayCommitWaiting
+        expr: >-
+          max by (source, reason) (
+            mainstay_source_commit_waiting and on (source) mainstay_source_commit_state
+            or mainstay_source_commit_waiting{reason="DependencyNotReady"}
+          ) == 1
+        for: 15m
+        labels:
+          severity: '{{ if match "^(DependencyNotReady|WaitingForUnit)$" $labels.reason }}info{{ else }}warning{{ end }}'
+        annotations:
+          summary: "The latest commit of {{ $labels.source }} has been waiting for 15 minutes ({{ $labels.reason }}); the last good commit stays applied"
+          runbook: docs/operations/alerts.md#mainstaycommitwaiting
+          description: "`mainstay status` shows what is missing. Once it is there, the commit continues; `mainstay sync --source {{ $labels.source }}` retries at once."
+      # Uses the last known values, so that a server outage neither resolves nor fires this alert.
+      # The timestamp is that of the commit's first failure, so a series that is new in the last hour counts too.
+      - alert: MainstayCommitReverted
+        expr: >-
+          max by (source, commit) (
+            time() - last_over_time(mainstay_commit_reverted_timestamp_seconds[1h]) < 3600
+            or last_over_time(mainstay_commit_reverted_timestamp_seconds[1h])
+              unless on (source, commit) mainstay_commit_reverted_timestamp_seconds offset 1h
+              and on (source) mainstay_source_state{state="Healthy"} offset 1h
+          )
+          unless on (source, commit) last_over_time(mainstay_rollback_blocked[1h])
+        labels: { severity: warning }
+        annotations:
+          summary: "Commit {{ $labels.commit }} of {{ $labels.source }} was rolled back in the last hour because its rollout failed"
+          runbook: docs/operations/alerts.md#mainstaycommitreverted
+          description: "`mainstay history --source {{ $labels.source }}` shows the commit; the revert commit on the branch gives the reason."
   - name: mainstay-machines
     rules:
       - alert: MainstayAllServersDown

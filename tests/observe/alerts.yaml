@@ -3,57 +3,203 @@
 rule_files: [../../dashboards/rules.yaml]
 evaluation_interval: 1m
 tests:
+  # One alert for each source or unit, however many servers report it, and none for the unit's source.
   - name: MainstayCommitRefused
     interval: 1m
     input_series:
-      - { series: 'mainstay_commit_state{state="Refused"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_commit_state{instance="a",source="main",state="Refused"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_commit_state{instance="b",source="main",state="Refused"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_state{source="main",state="Rejected"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_commit_state{source="shop",state="Refused"}', values: 0x25 }
+      - { series: 'mainstay_source_commit_state{source="apps-web",state="Refused"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_state{source="apps-web",state="Rejected"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_state{source="apps",state="Rejected"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_ready{source="main"}', values: 1x25 }
+      - { series: 'mainstay_source_ready{source="shop"}', values: 1x25 }
+      - { series: 'mainstay_source_ready{source="apps"}', values: 1x25 }
     promql_expr_test:
       - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing"}' }
       - eval_time: 5m
         expr: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing"}'
         exp_samples:
-          - labels: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing",severity="warning"}'
+          - labels: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing",severity="warning",source="main"}'
             value: 1
+          - labels: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing",severity="warning",source="apps-web"}'
+            value: 1
+  # A source with units is itself rejected, for example for removing them.
+  - name: MainstayCommitRefused
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_source_commit_state{source="apps-web",state="Refused"}', values: 0x25 }
+      - { series: 'mainstay_source_state{source="apps",state="Rejected"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_commit_state{source="shop",state="Refused"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_ready{source="shop"}', values: 1x25 }
+      - { series: 'mainstay_source_ready{source="apps"}', values: 1x25 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing"}' }
+      - eval_time: 5m
+        expr: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing",severity="warning",source="apps"}'
+            value: 1
+          - labels: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing",severity="warning",source="shop"}'
+            value: 1
+  # At 10m, main gets a commit that leaves the broken workload alone, and shop becomes unreachable.
   - name: MainstayCommitDegraded
     interval: 1m
     input_series:
-      - { series: 'mainstay_commit_state{state="Degraded"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_commit_state{source="main",state="Degraded"}', values: 0x4 1x4 0x15 }
+      - { series: 'mainstay_source_state{source="main",state="Degraded"}', values: 0x4 1x14 0x5 }
+      - { series: 'mainstay_source_commit_state{source="shop",state="Degraded"}', values: 0x4 1x14 0x5 }
+      - { series: 'mainstay_source_state{source="shop",state="Degraded"}', values: 0x4 1x4 0x15 }
+      - { series: 'mainstay_source_commit_state{source="apps-web",state="Degraded"}', values: 0x4 1x4 0x15 }
+      - { series: 'mainstay_source_state{source="apps-web",state="Degraded"}', values: 0x4 1x4 0x15 }
+      - { series: 'mainstay_source_state{source="apps",state="Degraded"}', values: 0x4 1x4 0x15 }
     promql_expr_test:
       - { eval_time: 5m, expr: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing"}' }
       - eval_time: 6m
         expr: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing"}'
         exp_samples:
-          - labels: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing",severity="critical"}'
+          - labels: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing",severity="critical",source="main"}'
             value: 1
+          - labels: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing",severity="critical",source="shop"}'
+            value: 1
+          - labels: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing",severity="critical",source="apps-web"}'
+            value: 1
+      - eval_time: 10m
+        expr: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing",severity="critical",source="main"}'
+            value: 1
+          - labels: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing",severity="critical",source="shop"}'
+            value: 1
+      - { eval_time: 20m, expr: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing"}' }
+  # A blocked rollback has its own alert.
+  - name: MainstayCommitDegraded
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_source_commit_state{source="main",state="Degraded"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_state{source="main",state="Degraded"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_commit_state{source="shop",state="Degraded"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_state{source="shop",state="Degraded"}', values: 0x4 1x20 }
+      - { series: 'mainstay_rollback_blocked{source="main",commit="1a2b3c4",object="Job.batch/shop/seed"}', values: _x5 1x20 }
+      - { series: 'mainstay_rollback_blocked{source="shop",commit="1a2b3c4",object="Job.batch/shop/seed"}', values: _x5 1x20 }
+    promql_expr_test:
+      - eval_time: 6m
+        expr: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing",severity="critical",source="main"}'
+            value: 1
+  # main and apps-web are frozen, and shop waits. At 10m, main and shop become unreachable.
   - name: MainstayCommitHeld
     interval: 1m
     input_series:
-      - { series: 'mainstay_commit_state{state="Held"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_commit_state{source="main",state="Held"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_state{source="main",state="Frozen"}', values: 0x4 1x4 0x15 }
+      - { series: 'mainstay_source_state{source="main",state="Unreachable"}', values: 0x9 1x15 }
+      - { series: 'mainstay_source_commit_state{source="shop",state="Held"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_state{source="shop",state="Frozen"}', values: 0x25 }
+      - { series: 'mainstay_source_state{source="shop",state="Unreachable"}', values: 0x9 1x15 }
+      - { series: 'mainstay_source_commit_waiting{source="shop",commit="1a2b3c4",reason="WaitingForCRD"}', values: _x5 1x4 stale }
+      - { series: 'mainstay_source_commit_state{source="apps-web",state="Held"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_state{source="apps-web",state="Frozen"}', values: 0x4 1x20 }
+      - { series: 'mainstay_source_state{source="apps",state="Frozen"}', values: 0x4 1x20 }
     promql_expr_test:
       - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing"}' }
       - eval_time: 5m
         expr: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing"}'
         exp_samples:
-          - labels: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing",severity="info"}'
+          - labels: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing",severity="info",source="main"}'
             value: 1
+          - labels: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing",severity="info",source="apps-web"}'
+            value: 1
+      - eval_time: 20m
+        expr: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing",severity="info",source="main"}'
+            value: 1
+          - labels: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing",severity="info",source="apps-web"}'
+            value: 1
+  # apps-web gets a second commit, shop's chart arrives in time, and late, which has units, has a dependsOn.
+  - name: MainstayCommitWaiting
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_source_commit_state{source="apps-web",state="Held"}', values: 0x4 1x19 0x5 }
+      - { series: 'mainstay_source_commit_waiting{source="apps-web",commit="1a2b3c4",reason="WaitingForCRD"}', values: _x5 1x4 stale }
+      - { series: 'mainstay_source_commit_waiting{source="apps-web",commit="5d6e7f8",reason="WaitingForCRD"}', values: _x10 1x14 stale }
+      - { series: 'mainstay_source_commit_waiting{source="apps",commit="1a2b3c4",reason="UnitsNotReady"}', values: _x5 1x19 stale }
+      - { series: 'mainstay_source_commit_state{source="shop",state="Held"}', values: 0x4 1x9 0x15 }
+      - { series: 'mainstay_source_commit_waiting{source="shop",commit="1a2b3c4",reason="WaitingForChart"}', values: _x5 1x9 stale }
+      - { series: 'mainstay_source_commit_waiting{source="late",commit="1a2b3c4",reason="DependencyNotReady"}', values: _x5 1x19 stale }
+    promql_expr_test:
+      - { eval_time: 19m, expr: 'ALERTS{alertname="MainstayCommitWaiting",alertstate="firing"}' }
+      - eval_time: 20m
+        expr: 'ALERTS{alertname="MainstayCommitWaiting",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitWaiting",alertstate="firing",severity="warning",source="apps-web",reason="WaitingForCRD"}'
+            value: 1
+          - labels: 'ALERTS{alertname="MainstayCommitWaiting",alertstate="firing",severity="info",source="late",reason="DependencyNotReady"}'
+            value: 1
+      - { eval_time: 25m, expr: 'ALERTS{alertname="MainstayCommitWaiting",alertstate="firing"}' }
+  # shop is rolled back at 70m, and the servers are down from 75m to 90m. main's rollback is older.
   - name: MainstayCommitReverted
     interval: 1m
     input_series:
-      - { series: 'mainstay_reverts_total{reason="DeadlineExceeded"}', values: 2x69 3x4 stale _x15 3x120 }
+      - { series: 'mainstay_commit_reverted_timestamp_seconds{source="main",commit="5d6e7f8",reason="DeadlineExceeded"}', values: -7200x74 stale _x15 -7200x120 }
+      - { series: 'mainstay_source_state{source="main",state="Healthy"}', values: 1x74 stale _x15 1x120 }
+      - { series: 'mainstay_commit_reverted_timestamp_seconds{source="shop",commit="1a2b3c4",reason="DeadlineExceeded"}', values: _x70 4200x4 stale _x15 4200x120 }
+      - { series: 'mainstay_source_state{source="shop",state="Healthy"}', values: 1x74 stale _x15 1x120 }
     promql_expr_test:
+      - { eval_time: 1m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
       - { eval_time: 69m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
       - eval_time: 70m
         expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}'
         exp_samples:
-          - labels: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing",severity="warning"}'
+          - labels: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing",severity="warning",source="shop",commit="1a2b3c4"}'
             value: 1
       - eval_time: 85m
         expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}'
         exp_samples:
-          - labels: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing",severity="warning"}'
+          - labels: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing",severity="warning",source="shop",commit="1a2b3c4"}'
+            value: 1
+      - eval_time: 129m
+        expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing",severity="warning",source="shop",commit="1a2b3c4"}'
             value: 1
       - { eval_time: 131m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
       - { eval_time: 145m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
+      - { eval_time: 155m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
+    alert_rule_test:
+      - eval_time: 70m
+        alertname: MainstayCommitReverted
+        exp_alerts:
+          - exp_labels: { severity: warning, source: shop, commit: 1a2b3c4 }
+            exp_annotations:
+              summary: Commit 1a2b3c4 of shop was rolled back in the last hour because its rollout failed
+              runbook: docs/operations/alerts.md#mainstaycommitreverted
+              description: "`mainstay history --source shop` shows the commit; the revert commit on the branch gives the reason."
+  # shop is rolled back long after it first failed. bank's rollback turns out to be blocked.
+  - name: MainstayCommitReverted
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_commit_reverted_timestamp_seconds{source="shop",commit="1a2b3c4",reason="DeadlineExceeded"}', values: _x70 60x80 }
+      - { series: 'mainstay_source_state{source="shop",state="Healthy"}', values: 0x150 }
+      - { series: 'mainstay_commit_reverted_timestamp_seconds{source="bank",commit="5d6e7f8",reason="DeadlineExceeded"}', values: _x70 4200 stale }
+      - { series: 'mainstay_rollback_blocked{source="bank",commit="5d6e7f8",object="Job.batch/shop/seed"}', values: _x71 1x9 stale }
+    promql_expr_test:
+      - { eval_time: 69m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
+      - eval_time: 71m
+        expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing",severity="warning",source="shop",commit="1a2b3c4"}'
+            value: 1
+      - eval_time: 100m
+        expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing",severity="warning",source="shop",commit="1a2b3c4"}'
+            value: 1
+      - { eval_time: 131m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
   - name: MainstayObjectTooLarge
     interval: 1m
     input_series:
@@ -115,7 +261,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, source: shop, commit: 1a2b3c4, object: Job.batch/shop/seed }
             exp_annotations:
-              summary: The rollout of 1a2b3c4 failed, and Job.batch/shop/seed prevents an automatic rollback
+              summary: The rollout of 1a2b3c4 in shop failed, and Job.batch/shop/seed prevents an automatic rollback
               runbook: docs/operations/alerts.md#mainstayrollbackblocked
               description: "`mainstay rollback --failed 1a2b3c4 --source shop` reverts the commits at fault; add --dry-run to see the risks. If the revert has a conflict or is invalid, `mainstay status` shows the Git command."
   - name: MainstayNoLeader
