@@ -56,6 +56,8 @@ exports.open = async (page, address) => {
 /** The views of the page, each with its address. `object` is a workload of the cluster. */
 exports.views = ({ commit, kind, namespace, name, node }) => ({
   overview: '#/',
+  applications: '#/applications',
+  application: '#/applications/main',
   graphs: '#/graphs',
   commits: '#/commits',
   commit: `#/commits/main/${commit}`,

@@ -28,7 +28,15 @@ async function main() {
     const commit = git('rev-parse', 'HEAD');
     const node = await page.evaluate(async () => (await (await fetch('../mainstay/v1/status')).json()).nodes[0].name);
     const all = views({ commit, kind: 'Deployment', namespace: 'default', name: 'web', node });
-    const expected = { overview: commit.slice(0, 7), commit: 'Healthy', workloads: 'web', object: 'web.yaml', nodes: node };
+    const expected = {
+      overview: commit.slice(0, 7),
+      applications: '1 application',
+      application: 'default/web',
+      commit: 'Healthy',
+      workloads: 'web',
+      object: 'web.yaml',
+      nodes: node,
+    };
     for (const [name, address] of Object.entries(all)) {
       await open(page, address);
       if (name in expected) await shows(expected[name]);

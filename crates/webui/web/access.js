@@ -1,6 +1,7 @@
 // What the user may do, as the server's own reviews say. Buttons for anything else are not shown.
 
-import { post } from './server.js';
+import { reportPath } from './scope.js';
+import { get, post } from './server.js';
 
 /** Milliseconds for which an answer counts: roles change seldom, and the server checks each request. */
 const KEPT_MS = 60_000;
@@ -14,28 +15,45 @@ export const onAnswer = (listener) => (redraw = listener);
 /** After a login, everything is asked again. */
 export const forget = () => answers.clear();
 
-/** Whether the user may do something; false until the server has answered. */
-function may(attributes) {
-  const key = JSON.stringify(attributes);
+/** The server's answer to a question; undefined until it has arrived. */
+function answerTo(key, ask) {
   const known = answers.get(key);
   if (!known || Date.now() - known.at > KEPT_MS) {
-    answers.set(key, { at: Date.now(), allowed: known?.allowed ?? false });
-    ask(key, attributes);
+    answers.set(key, { at: Date.now(), value: known?.value });
+    ask().then(
+      (value) => {
+        const differs = String(answers.get(key)?.value ?? false) !== String(value);
+        answers.set(key, { at: Date.now(), value });
+        if (differs) redraw();
+      },
+      // Without an answer there is no button; the next drawing after a minute asks again.
+      () => {},
+    );
   }
-  return answers.get(key).allowed;
+  return answers.get(key).value;
 }
 
-async function ask(key, spec) {
+/** Whether the user may do something; false until the server has answered. */
+function may(spec) {
   const review = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectAccessReview', spec };
-  try {
+  const ask = async () => {
     const answer = await post('apis/authorization.k8s.io/v1/selfsubjectaccessreviews', review);
-    const allowed = answer.status.allowed === true;
-    const differs = answers.get(key)?.allowed !== allowed;
-    answers.set(key, { at: Date.now(), allowed });
-    if (differs) redraw();
-  } catch {
-    // Without an answer there is no button; the next drawing after a minute asks again.
-  }
+    return answer.status.allowed === true;
+  };
+  return answerTo(JSON.stringify(spec), ask) ?? false;
+}
+
+/**
+ * What the user may do to a source: `sync`, `rollback`, `approve` and `promote`.
+ * @param {string} source
+ * @returns {string[]}
+ */
+export function actionsOn(source) {
+  const ask = async () => {
+    const found = await get(reportPath('applications', { source }));
+    return found.find((one) => one.source === source)?.actions ?? [];
+  };
+  return answerTo(`actions ${source}`, ask) ?? [];
 }
 
 /** Whether the user may send a request to one of the verbs' routes. */

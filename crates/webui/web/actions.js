@@ -2,10 +2,18 @@
 
 import { mayCall, mayDo } from './access.js';
 import { draw, h } from './draw.js';
-import { hrefs } from './parts.js';
+import { applicationState, hrefs } from './parts.js';
 import { plan } from './plan.js';
-import { get, post, query } from './server.js';
+import { MAIN_SOURCE, reportPath } from './scope.js';
+import { get, post } from './server.js';
 import { short } from './text.js';
+
+/**
+ * @typedef {object} Target A source as the page shows it.
+ * @property {string} source
+ * @property {string[]} actions What the user may do to it.
+ * @property {string} [appliedCommit]
+ */
 
 /** The scalable kinds, with their resource. */
 const SCALABLE = { Deployment: 'deployments', StatefulSet: 'statefulsets', ReplicaSet: 'replicasets' };
@@ -20,40 +28,49 @@ addEventListener('hashchange', () => box.close());
 /** The open question. Late responses to earlier ones are not shown. */
 let asked = null;
 
-/** A button that opens a question; `fields` are asked for before `run` is called with their values. */
+/**
+ * A button that opens a question; `fields` are asked for before `run` is called with their values. With its key, a
+ * focused button does not turn into another one when its neighbour appears or disappears.
+ */
 export const button = (label, question) =>
-  h('button', { type: 'button', onclick: () => ask(label, question) }, label);
+  h('button', { type: 'button', key: label, onclick: () => ask(label, question) }, label);
 
 /** Rolls a source back to the last commit whose rollout succeeded. */
-export const revert = (source) => rollback('Revert', { source });
+export const revert = (/** @type {Target} */ target) => rollback('Revert', target);
 
 /** Rolls a source back to the files of an earlier commit. */
-export const goBackTo = (source, revision) => rollback('Roll back to this commit', { source, revision });
+export const goBackTo = (target, revision) => rollback('Roll back to this commit', target, { revision });
 
 /** Makes the revert that was not safe to make automatically when the rollout of a commit failed. */
-export const revertFailed = (source, failed) => rollback('Revert the commits at fault', { source, failed });
+export const revertFailed = (target, failed) => rollback('Revert the commits at fault', target, { failed });
 
 /** A button that shows the changes and the risks of a rollback before it is made. */
-const rollback = (label, request) =>
-  mayCall('post', 'rollback') &&
-  button(label, {
+function rollback(label, { source, actions, appliedCommit: head }, values = {}) {
+  if (!head || !actions.includes('rollback')) return null;
+  const path = reportPath('rollback', { source, head, ...values });
+  const run = () => post(path);
+  return button(label, {
     text: 'Comparing commits…',
     async preview() {
-      const report = await get(`mainstay/v1/rollback${query(request)}`);
-      // An older leader ignores both parameters, and would roll back the main source instead.
-      if (!report.source && (request.failed || request.source !== 'main')) {
-        throw new Error('The leader is too old for this rollback: upgrade it.');
+      const report = await get(path);
+      // An older leader ignores parameters that it does not know.
+      if (report.source !== source) {
+        throw new Error(`The leader did not answer for source ${source}, so nothing is rolled back: upgrade it.`);
       }
-      if (report.nothingToDo) return { text: `Nothing to roll back: ${report.nothingToDo}.` };
-      const run = () => post(`mainstay/v1/rollback${query({ ...request, head: report.commit })}`);
-      if (!report.plan) return { text: `${report.notice}.`, run };
+      if (report.commit !== head) {
+        throw new Error(`Source ${source} has moved from ${short(head)} to ${short(report.commit)}. Check it again.`);
+      }
+      const place = `Source ${source} is at ${short(head)}.`;
+      if (report.nothingToDo) return { text: `${place} Nothing to roll back: ${report.nothingToDo}.` };
+      if (!report.plan) return { text: `${place} ${report.notice}.`, run };
       return {
-        text: `This ${effect(report)} in a new commit, “${report.subject}”.`,
+        text: `${place} This ${effect(report)} in a new commit, “${report.subject}”.`,
         details: plan(report.plan),
         run: report.plan.problems.length ? undefined : run,
       };
     },
   });
+}
 
 /** What a rollback does, as a predicate. */
 function effect({ target, reverts = [] }) {
@@ -63,21 +80,48 @@ function effect({ target, reverts = [] }) {
   return `reverts ${named.join(', ') || 'the failed changes'}${more}`;
 }
 
-/** Brings a branch into the one that the cluster follows. */
-export const promote = (branch) =>
-  mayCall('post', 'promote') &&
+/** Sends a request that makes a commit in a source. */
+const commitTo = async (source, path, body) => ({ source, ...(await post(path, body)) });
+
+/** Brings a branch, at the commit that the page shows, into the one that a source follows. */
+export const promote = ({ source, actions }, { name, commit }) =>
+  actions.includes('promote') &&
   button('Promote', {
-    text: `This merges ${branch} into the tracked branch.`,
-    run: () => post(`mainstay/v1/promote${query({ revision: branch })}`),
+    text: `This merges ${name} at ${short(commit)} into the tracked branch of source ${source}.`,
+    run: () => commitTo(source, reportPath('promote', { source, revision: name, commit })),
   });
 
-/** Lets a commit through that waits for a word: deletions, or a freeze. */
-export const approve = (source, commit) =>
-  mayCall('post', 'approve') &&
+/**
+ * Lets a commit through that waits for a word: deletions, or a freeze.
+ * @param {Target} target
+ * @param {Record<string, any>} line
+ */
+export const approve = ({ source, actions }, { commit, canApprove, waiting }) =>
+  canApprove === true &&
+  !waiting &&
+  actions.includes('approve') &&
   button('Approve', {
-    text: `This pushes an empty commit that approves ${short(commit)}.`,
+    text: `This pushes an empty commit that approves ${short(commit)} of source ${source}.`,
     fields: [{ name: 'reason', label: 'Reason', required: true }],
-    run: ({ reason }) => post(`mainstay/v1/approve${query({ source, revision: commit, reason })}`),
+    run: ({ reason }) => commitTo(source, reportPath('approve', { source, revision: commit, reason })),
+  });
+
+/** Fetches a source now. That needs no confirmation: the cluster would do the same at its next poll. */
+export const sync = (/** @type {Target} */ { source, actions }) =>
+  actions.includes('sync') &&
+  button('Sync', {
+    text: `Fetching source ${source}…`,
+    async preview() {
+      const { commit, state, message } = await post(reportPath('sync', { source }));
+      const id = commit ? h('code', short(commit)) : null;
+      const result = h(
+        'div',
+        { role: 'status' },
+        h('p', { class: 'facts' }, `Source ${source}`, id, applicationState(state)),
+        message ? h('p', { class: 'message' }, message) : null,
+      );
+      return { details: result };
+    },
   });
 
 /** Holds back changes for a time. */
@@ -99,7 +143,7 @@ export const freeze = () =>
       { name: 'reason', label: 'Reason', required: true },
     ],
     run: ({ hours, reason }) =>
-      post('mainstay/v1/freeze', {
+      commitTo(MAIN_SOURCE, 'mainstay/v1/freeze', {
         name: 'freeze',
         seconds: Math.max(1, Math.round(Number(hours) * 3600)),
         reason,
@@ -111,7 +155,7 @@ export const thaw = (name) =>
   mayCall('post', 'freeze') &&
   button('Thaw', {
     text: `This lifts the freeze ${name}.`,
-    run: () => post('mainstay/v1/freeze', { name }),
+    run: () => commitTo(MAIN_SOURCE, 'mainstay/v1/freeze', { name }),
   });
 
 /** Changes the number of a workload's pods. */
@@ -192,7 +236,7 @@ export async function ask(label, { preview, ...question }) {
 
 function outcome({ commit, source, unpushed }) {
   const link =
-    commit && h('a', { href: hrefs.commit(commit, source ?? 'main'), onclick: () => box.close() }, short(commit));
+    commit && h('a', { href: hrefs.commit(commit, source), onclick: () => box.close() }, short(commit));
   const end = unpushed ? ' (applied, but not pushed yet).' : '.';
   return h('p', { role: 'status' }, 'Done', link ? [': commit ', link] : null, end);
 }

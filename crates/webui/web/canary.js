@@ -5,6 +5,7 @@ import { button } from './actions.js';
 import { cluster } from './cluster.js';
 import { h } from './draw.js';
 import { bar, commitLink, objectLink, state, table, when } from './parts.js';
+import { MAIN_SOURCE } from './scope.js';
 import { get, post, query } from './server.js';
 import { grouped, short } from './text.js';
 
@@ -65,7 +66,7 @@ export const activeRelease = (source, commit) =>
  * @returns {Promise<Release | undefined>}
  */
 export async function recordedRelease(source, commit) {
-  const name = source === 'main' ? commit : `${source}.${commit}`;
+  const name = source === MAIN_SOURCE ? commit : `${source}.${commit}`;
   const object = await get(`apis/mainstay.io/v1/commits/${encodeURIComponent(name)}`).catch(() => null);
   const status = object?.status?.canary;
   return status && { ...status, source, commit, versions: [], previews: [] };
@@ -160,15 +161,12 @@ function buttons(release) {
   const { commit, phase, versions, deployments, steps, step, stepStartedAt } = release;
   if (phase !== 'Progressing' || !versions.length || !versions.every(mayPatch)) return null;
   /** @type {(label: string, action: string, text: string) => object} */
-  const one = (label, action, text) => ({
-    ...button(label, {
+  const one = (label, action, text) =>
+    button(label, {
       text,
       fields: [{ name: 'reason', label: 'Reason', required: true }],
       run: (/** @type {{reason: string}} */ { reason }) => decide(release, action, reason),
-    }),
-    // A focused button must not turn into another one when its neighbour disappears.
-    key: action,
-  });
+    });
   const traffic = `the traffic of ${deployments.join(', ')}`;
   const gives = (weight = 100) => `gives ${short(commit)} ${weight}% of ${traffic}.`;
   return h(

@@ -12,6 +12,7 @@ const KEYS = {
   k: () => step(-1),
   '?': () => document.getElementById('help').showModal(),
   g: () => (location.hash = '#/'),
+  a: () => (location.hash = '#/applications'),
   m: () => (location.hash = '#/graphs'),
   c: () => (location.hash = '#/commits'),
   w: () => (location.hash = '#/workloads'),

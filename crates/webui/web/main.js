@@ -5,6 +5,7 @@ import { cluster, follow } from './cluster.js';
 import { draw, h } from './draw.js';
 import * as keys from './keys.js';
 import { NAMESPACE_FIELD, leave, login, submitNamespace } from './login.js';
+import { commitWord } from './parts.js';
 import { keepScroll, restoreScroll, route } from './routes.js';
 import { chooseNamespace, chosenNamespace, scope } from './scope.js';
 import { token } from './server.js';
@@ -48,6 +49,7 @@ const CLUSTER_VIEWS = ['nodes', 'branches'];
 /** The views that the head of the page links to. */
 const LINKS = [
   ['', 'Overview'],
+  ['applications', 'Applications'],
   ['graphs', 'Graphs'],
   ['commits', 'Commits'],
   ['workloads', 'Workloads'],
@@ -217,7 +219,7 @@ let last = '';
 function announce() {
   const newest = cluster.overview?.commits[0];
   if (!newest) return;
-  const text = `${short(newest.commit)} ${newest.state}: ${newest.subject}`;
+  const text = `${short(newest.commit)} ${commitWord(newest)}: ${newest.subject}`;
   if (last && last !== text) document.getElementById('news').textContent = text;
   last = text;
 }
@@ -254,6 +256,7 @@ addEventListener('scroll', grow, { passive: true });
 keys.listen();
 onAnswer(redrawSoon);
 addEventListener('redraw', redrawSoon);
+addEventListener('reload', update);
 addEventListener('hashchange', enter);
 setInterval(() => document.hidden || (connection(), redraw()), AGES_MS);
 let isKnown = false;

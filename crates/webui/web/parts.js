@@ -3,6 +3,7 @@
 import { now } from './cluster.js';
 import { h } from './draw.js';
 import { keepValue } from './routes.js';
+import { query } from './server.js';
 import { ago, clock, parseObject, short } from './text.js';
 
 /** The tones of a state, each with a shape of its own, so that no one needs to see the colour. */
@@ -49,16 +50,42 @@ const PASSING = new Set([
   'Waiting',
 ]);
 
-/** Words of a message that say that a state will not end by itself. */
-const STUCK = /BackOff|Err|Insufficient|Unschedulable|failed/;
+/** States of an application, the worst first. */
+export const APPLICATION_TONES = {
+  Degraded: 'bad',
+  Rejected: 'bad',
+  Unreachable: 'bad',
+  Waiting: 'held',
+  Frozen: 'held',
+  Progressing: 'busy',
+  Unknown: 'idle',
+  Suspended: 'held',
+  Healthy: 'good',
+};
+
+export const applicationTone = (word) => APPLICATION_TONES[word] ?? 'idle';
+
+export const applicationState = (word) => state(applicationTone(word), word);
 
 export const commitTone = (line) => (line.failure ? 'bad' : (COMMIT_TONES[line.state] ?? 'bad'));
 
+/**
+ * The state of a commit. A held one waits for an input, or for the end of a freeze.
+ * @param {Record<string, any>} line
+ */
+export function commitWord({ state: word, failure, waiting, reason }) {
+  if (failure) return 'Rolled back';
+  if (waiting) return 'Waiting';
+  return word === 'Held' && reason === 'Frozen' ? 'Frozen' : word;
+}
+
+export const commitState = (line) => state(commitTone(line), commitWord(line));
+
 /** The tone of an object's health. */
-export function tone({ settled, faulty, state, message = '' }) {
+export function tone({ settled, faulty, state }) {
   if (settled && state === 'NotReported') return 'idle';
   if (settled) return state === 'Paused' || state === 'Suspended' ? 'held' : 'good';
-  return !faulty && PASSING.has(state) && !STUCK.test(message) ? 'busy' : 'bad';
+  return !faulty && PASSING.has(state) ? 'busy' : 'bad';
 }
 
 /** What needs a person comes before what is still going on, and both before the rest. */
@@ -86,15 +113,21 @@ const path = (...parts) => `#/${parts.map(encodeURIComponent).join('/')}`;
 
 /** Where a view of something is. An object of the whole cluster has the namespace `-`. */
 export const hrefs = {
-  commit: (id, source = 'main') => path('commits', source, id),
+  commit: (id, source) => path('commits', source, id),
+  commits: (source) => `#/commits${query({ source })}`,
+  /** `release` is `namespace/name`. */
+  application: (source, release = '') => path('applications', source, ...(release ? release.split('/') : [])),
   object: ({ kind, namespace, name }) => path('objects', kind, namespace || '-', name),
   node: (name) => path('nodes', name),
-  branch: (name) => path('branches', name),
+  branches: (source) => `#/branches${query({ source })}`,
+  branch: (name, source) => path('branches', name) + query({ source }),
   logs: (object, namespace, container) => path('logs', namespace, object, ...(container ? [container] : [])),
   terminal: (namespace, pod, container) => path('terminal', namespace, pod, container),
 };
 
 export const commitLink = (id, source) => h('a', { class: 'id', href: hrefs.commit(id, source) }, short(id));
+
+export const sourceLink = (source) => h('a', { href: hrefs.application(source) }, source);
 
 /** A link to an object, with its namespace in a quieter tone. */
 export function objectLink(object, attributes = {}) {
@@ -146,7 +179,7 @@ export function table({ caption, columns, rows, empty, hidden = false }, heading
 
 /** The rows of a long list that are drawn now. The page draws more when the reader comes near the end. */
 export function firstOf(open, list) {
-  open.hasMore = list.length > open.rows;
+  open.hasMore ||= list.length > open.rows;
   return list.slice(0, open.rows);
 }
 
@@ -188,6 +221,22 @@ export function problems(list, caption = 'Problems') {
       ],
     })),
   });
+}
+
+/** Most sources that are links side by side; more of them are a menu. */
+const SOURCE_LINKS_MAX = 12;
+
+/** Leads to the same view of another of these sources, when there is one. */
+export function sourceChoice(sources, current, hrefOf) {
+  const names = [...new Set([...sources.map(({ name }) => name), current])];
+  if (names.length < 2) return null;
+  if (names.length > SOURCE_LINKS_MAX) {
+    const options = names.map((name) => h('option', { key: name, value: name, selected: name === current }, name));
+    const onchange = ({ target }) => (location.hash = hrefOf(target.value));
+    return h('label', { class: 'choice' }, 'Source', h('select', { onchange }, options));
+  }
+  const link = (name) => h('a', { key: name, href: hrefOf(name), 'aria-current': name === current && 'true' }, name);
+  return h('nav', { class: 'choices', 'aria-label': 'Sources' }, names.map(link));
 }
 
 /** The field that filters the list of a view, by the value `filter`. `/` leads to it. */

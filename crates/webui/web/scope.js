@@ -2,12 +2,21 @@
 
 import { query } from './server.js';
 
-/** @typedef {{ namespace?: string, log: { server: string }, ownSource?: { name: string } }} Status */
+/** @typedef {{ namespace?: string, log: { server: string } }} Status */
 
 const KEY = 'namespace';
 
+/** The source that declares the others. */
+export const MAIN_SOURCE = 'main';
+
+/**
+ * The source of an object that is in Git. Health lines and the tree leave out the name of the main source.
+ * @param {{ source?: string }} line
+ */
+export const sourceOf = ({ source }) => source ?? MAIN_SOURCE;
+
 /** What the server's reports cover. `mainstay ui --namespace` restricts them without being asked. */
-export const scope = { isRestricted: false, namespace: '', source: '' };
+export const scope = { isRestricted: false, namespace: '' };
 
 /** The namespace that was chosen in this tab, if any. */
 export const chosenNamespace = () => sessionStorage.getItem(KEY) ?? '';
@@ -28,23 +37,17 @@ export function updateScope({ status, namespace }) {
   // The status of a namespace names no server.
   scope.isRestricted = !status.log.server;
   scope.namespace = scope.isRestricted ? chosenNamespace() || namespace || '' : '';
-  scope.source = status.ownSource?.name ?? '';
 }
 
 /**
- * The path of a report, limited to the chosen namespace and its own source unless it names others.
+ * The path of a report or an action, limited to the chosen namespace unless it names another.
  * @param {string} route
- * @param {{ namespace?: string | null, source?: string | null, [name: string]: unknown }} values
+ * @param {{ namespace?: string | null, [name: string]: unknown }} values
  */
 export function reportPath(route, values = {}) {
   const namespace = values.namespace || chosenNamespace();
-  const source = (values.source === 'main' && scope.source) || values.source;
-  return `mainstay/v1/${route}${query({ ...values, namespace, source })}`;
+  return `mainstay/v1/${route}${query({ ...values, namespace })}`;
 }
 
-/**
- * The path of the commits of exactly this source, even for a team that has its own.
- * @param {string} source
- */
-export const commitsPath = (source, rest = '') =>
-  `mainstay/v1/commits${rest}${query({ namespace: chosenNamespace(), source })}`;
+/** @param {string} source */
+export const commitsPath = (source, rest = '') => reportPath(`commits${rest}`, { source });

@@ -67,10 +67,20 @@ export function parseObject(text) {
  * A state of a report in Kubernetes' terms, where only a Job is `Complete` and only workloads have replicas.
  * The reports keep their values, because scripts read them.
  */
-export function stateWord(kind, text) {
-  if (/^(Deployment|\w+Set|ReplicationController)$/.test(kind)) return text.replace(/\bComplete\b/, 'Available');
-  if (!/^[A-Z]/.test(kind)) return text;
-  return text.replace(/^(1\/1 )?Stored\b/, 'Applied').replace(/^(1\/1 )?Answers\b/, 'Ready');
+export function stateWord(kind, state) {
+  if (state === 'Complete' && /^(Deployment|\w+Set|ReplicationController)$/.test(kind)) return 'Available';
+  return { Stored: 'Applied', Answers: 'Ready' }[state] ?? state;
+}
+
+/**
+ * The description of an object in a report, with its `state` in the terms of `stateWord`.
+ * @param {string} kind
+ * @param {{ state?: string, says: string }} line
+ */
+export function description(kind, { state, says }) {
+  if (!state) return says;
+  // Such an object has no parts to count.
+  return state === 'Stored' ? stateWord(kind, state) : says.replace(state, () => stateWord(kind, state));
 }
 
 /** Whether every word of a search is in one of the texts. */

@@ -5,17 +5,29 @@ import { cluster } from '../cluster.js';
 import { findKind, objectPath } from '../resources/api.js';
 import { cached } from '../resources/cache.js';
 import { healthLines, keyOf } from '../resources/health.js';
-import { commitsPath } from '../scope.js';
+import { podState, podsOf as livePodsOf, statusesOf } from '../resources/pods.js';
+import { commitsPath, sourceOf } from '../scope.js';
 import { get, query } from '../server.js';
 
 /** @import { Fields, Kind, KubeObject } from '../resources/api.js' */
 
 /**
  * @typedef {{ kind: string, namespace: string, name: string }} Key
- * @typedef {{ what: string, name: string, says: string }} Step
- * @typedef {{ object: string, type: string, reason: string, message: string }} ObjectEvent
+ * @typedef {{ container: string, exitCode: number, output?: string }} Crash
+ * @typedef {{ object: string, reason: string, message: string, crash?: Crash, stateOnly?: true }} ObjectEvent
  * @typedef {{ file: string, line: number, commit?: string, url?: string }} Origin
  * @typedef {(data: Data, redraw: () => void) => unknown} Tab
+ */
+
+/**
+ * @typedef {object} Step A `WhyStep`.
+ * @property {string} what
+ * @property {string} name
+ * @property {string} says
+ * @property {string} [state] Of an object.
+ * @property {Fields} [pod] Of a pod.
+ * @property {string} [source] Of a commit.
+ * @property {string} [release] Of a commit: the object's Helm release, as `namespace/name`.
  */
 
 /**
@@ -82,6 +94,17 @@ export function originOf(object) {
   return { place: annotations?.['mainstay.io/source'], commit: annotations?.['mainstay.io/commit'] };
 }
 
+/**
+ * The source of an object that is in Git, or of its owner, and its Helm release.
+ * @param {Data} data
+ * @returns {{ source?: string, release?: string }}
+ */
+export function applicationOf({ key, manifest, why }) {
+  const line = /** @type {Fields | undefined} */ (healthOf(key));
+  const step = why.find(({ what }) => what === 'commit');
+  return { source: manifest?.source ?? (line?.commit ? sourceOf(line) : step?.source), release: step?.release };
+}
+
 export const CREATED_BY = 'local.mainstay.io/created-by';
 export const RUNTIME_FIELDS = 'local.mainstay.io/runtime-fields';
 
@@ -124,7 +147,7 @@ export async function load([id, place, name], needsManifest, previous) {
     list('events', { namespace }),
   ]);
   const report = reports.find((one) => nameOf(one) === nameOf(key));
-  const pods = podsOf(report, why);
+  const pods = await podsOf(found.live, report, why);
   const about = new Set([key, ...pods.map(({ name }) => ({ kind: 'Pod', namespace, name }))].map(nameOf));
   const heads = overview()?.status.sources.map((/** @type {Fields} */ { observedCommit }) => observedCommit);
   /** @type {Data} */
@@ -162,20 +185,26 @@ const getLive = (path, key) =>
 
 /**
  * Only objects in Git have a report. The diagnosis lists the pods of the others.
+ * A report rounds the restarts, so these come from the live pods if the user may list them.
+ * @param {KubeObject | undefined} live
  * @param {Fields | undefined} report
  * @param {Step[]} why
- * @returns {Pod[]}
+ * @returns {Promise<Pod[]>}
  */
-function podsOf(report, why) {
-  const parse = (/** @type {Step} */ { name, says }) => {
-    const [, state = says, node, unready, message] =
-      says.match(/^(\S+?)(?: on (\S+?))?(, not ready)?(?:: (.*))?$/s) ?? [];
-    return { name: name.split('/').pop(), state, node, message, ready: state === 'Running' && !unready };
-  };
-  const pods = report?.pods ?? why.filter(({ what }) => what === 'Pod').map(parse);
-  return pods.map((/** @type {Fields} */ pod) => ({
-    ...pod,
-    faulty: false,
-    settled: pod.ready || ['Succeeded', 'Completed'].includes(pod.state),
-  }));
+async function podsOf(live, report, why) {
+  const diagnosed = new Map(why.flatMap(({ pod }) => (pod ? [[pod.name, pod]] : [])));
+  /** @type {any[]} */
+  const pods = report?.pods ?? [...diagnosed.values()];
+  const objects = live && pods.length ? await livePodsOf(live).catch(() => []) : [];
+  const byName = new Map(objects.map((object) => [object.metadata.name, object]));
+  return pods.map((pod) => {
+    const object = byName.get(pod.name);
+    const exact = object && statusesOf(object).reduce((sum, { restartCount = 0 }) => sum + restartCount, 0);
+    return {
+      ...pod,
+      restarts: exact ?? diagnosed.get(pod.name)?.restarts ?? pod.restarts,
+      faulty: Boolean(object && podState(object).tone === 'bad'),
+      settled: pod.ready || ['Succeeded', 'Completed'].includes(pod.state),
+    };
+  });
 }

@@ -8,12 +8,6 @@ import { nameOf } from './data.js';
 /** @import { Data, Pod } from './data.js' */
 /** @typedef {{ pod: Pod, alike: Pod[], headline: string, output?: string, container?: string }} Failure */
 
-/** The message of the event `Crashed` ends with the container's last output. */
-const CRASH = /^(Container (\S+) .*?)(?:: (.*))?$/s;
-
-/** A message such as `Error: ImagePullBackOff` explains nothing. */
-const STATE_ONLY = /^Error: \w+$/;
-
 /** Warnings that explain why a pod stays in a state that is normally transient. */
 const BLOCKERS = new Map([
   ['Running', ['Crashed', 'Unhealthy']],
@@ -27,19 +21,21 @@ const BLOCKERS = new Map([
  */
 export function failureOf({ key, pods, events, why }) {
   // The pods of a CronJob include those of past runs.
-  if (key.kind === 'CronJob' || why.some(({ what, says }) => what === 'Job' && /^\S+ Complete/.test(says))) return;
+  if (key.kind === 'CronJob' || why.some((step) => step.what === 'Job' && step.state === 'Complete')) return;
   const unready = pods.filter((pod) => !pod.settled && pod.state !== 'Terminating');
   /** @type {Failure[]} */
   const failures = unready.flatMap((pod) => {
     const name = nameOf({ ...key, kind: 'Pod', name: pod.name });
     const reasons = BLOCKERS.get(pod.state) ?? ['Crashed', 'Failed'];
     const warning = events.find(
-      ({ object, reason, message }) => object === name && reasons.includes(reason) && !STATE_ONLY.test(message),
+      ({ object, reason, stateOnly }) => object === name && reasons.includes(reason) && !stateOnly,
     );
     if (!warning && tone(pod) !== 'bad') return [];
     const alike = unready.filter((one) => one.state === pod.state && one.message === pod.message);
-    const crash = warning?.reason === 'Crashed' && warning.message.match(CRASH);
-    if (crash) return { pod, alike, headline: crash[1], container: crash[2], output: crash[3] };
+    if (warning?.crash) {
+      const { container, exitCode, output } = warning.crash;
+      return { pod, alike, headline: `Container ${container} exited with code ${exitCode}`, container, output };
+    }
     return { pod, alike, headline: '', output: warning?.message ?? pod.message };
   });
   return failures.find(({ container }) => container) ?? failures[0];

@@ -1,7 +1,7 @@
 // The tabs with the live YAML, the desired YAML, and their diff.
 
 import { h } from '../draw.js';
-import { commitLink, mark } from '../parts.js';
+import { commitLink, commitWord, mark } from '../parts.js';
 import { commitsOf } from './data.js';
 import { textDiff } from './diff.js';
 import { listing } from './listing.js';
@@ -65,7 +65,7 @@ export function desiredTab(data) {
 function unapplied(source) {
   const [newest] = commitsOf(source);
   if (!['Held', 'Refused'].includes(newest?.state)) return null;
-  const text = ['This tab uses the applied commit. The latest one, ', commitLink(newest.commit, source), `, is ${newest.state}.`];
+  const text = ['This tab uses the applied commit. The latest one, ', commitLink(newest.commit, source), `, is ${commitWord(newest)}.`];
   return h('p', { class: 'notice held', key: 'unapplied' }, mark('held'), h('span', text));
 }
 

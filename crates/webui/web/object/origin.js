@@ -61,7 +61,8 @@ export function originLinks(data, path) {
   if (!id) return h('span', { class: 'origin' }, place);
   const commit = manifest.commits[id];
   // The cluster has a page only for the commits that it remembers.
-  const isKnown = [...(overview()?.commits ?? []), ...commitsOf(manifest.source)].some((one) => one.commit === id);
+  const recent = overview()?.source === manifest.source ? overview()?.commits : [];
+  const isKnown = [...recent, ...commitsOf(manifest.source)].some((one) => one.commit === id);
   const link = isKnown ? { href: hrefs.commit(id, manifest.source) } : external(commit?.url);
   return h(
     'span',

@@ -5,8 +5,8 @@ import { releaseCard, releases } from '../canary.js';
 import { h } from '../draw.js';
 import { commitLink, hrefs, objectLink, section, state, table, tone } from '../parts.js';
 import { details } from '../resources/details.js';
-import { stateWord } from '../text.js';
-import { overview, healthOf } from './data.js';
+import { description } from '../text.js';
+import { applicationOf, overview, healthOf } from './data.js';
 import { failureCard, failureOf } from './failure.js';
 import { isSecret, masked, secretData } from './secrets.js';
 
@@ -29,7 +29,7 @@ export function summary(data, redraw) {
     'details',
     { key: `why ${!failure}`, open: !failure },
     h('summary', 'Diagnosis'),
-    steps(why),
+    steps(why, applicationOf(data).source),
   );
   return [
     failure && failureCard(failure, data),
@@ -86,16 +86,17 @@ function podRows(pods, namespace, explained = []) {
 /**
  * The way from the containers to the author, as `mainstay why` prints it.
  * @param {Step[]} why
+ * @param {string} [source]
  */
-function steps(why) {
+function steps(why, source) {
   const link = (/** @type {Step} */ { what, name }) => {
-    if (what === 'commit') return commitLink(name);
+    if (what === 'commit') return source ? commitLink(name, source) : h('code', name);
     if (/^[A-Z]/.test(what)) return objectLink(`${what} ${name}`);
     return what === 'file' || what === 'field' ? h('code', name) : name;
   };
   const rows = why.map((step, at) => ({
     key: `${at} ${step.what}`,
-    cells: [step.what, link(step), stateWord(step.what, step.says)],
+    cells: [step.what, link(step), description(step.what, step)],
   }));
   return table({
     caption: 'Diagnosis',

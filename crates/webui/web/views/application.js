@@ -23,7 +23,7 @@ import {
 } from '../parts.js';
 import { reportPath } from '../scope.js';
 import { get } from '../server.js';
-import { matches, stateWord } from '../text.js';
+import { matches, short, stateWord } from '../text.js';
 import { TYPES, applicationTable, matching, nameOf, readiness } from './applications.js';
 import { blockedNotice } from './commit.js';
 import { commitRows } from './commits.js';
@@ -66,7 +66,7 @@ export const application = {
       ),
       blocked.length ? h('div', { class: 'notices', key: 'notices' }, blocked) : null,
       health(own, latest),
-      facts(own),
+      facts(own, latest),
       canaries(own, objects).map(releaseCard),
       errors.length ? section('Problems', problems(errors)) : null,
       warnings.length ? section('Warnings', problems(warnings, 'Warnings')) : null,
@@ -109,8 +109,11 @@ const health = (own, latest) =>
     own.message ? h('p', { class: 'message' }, own.message) : null,
   );
 
-/** @param {Application} own */
-function facts({ type, source, parent, url, reference, path, chart, latestCommit, appliedCommit }) {
+/**
+ * @param {Application} own
+ * @param {Fields} [latest] A commit that was only fetched has no line, and no page.
+ */
+function facts({ type, source, parent, url, reference, path, chart, latestCommit, appliedCommit }, latest) {
   const owner = type === 'HelmRelease' ? source : parent;
   const all = {
     Source: owner && sourceLink(owner),
@@ -119,7 +122,10 @@ function facts({ type, source, parent, url, reference, path, chart, latestCommit
     Follows: reference,
     Directory: path && h('code', path),
     'Applied commit': appliedCommit && commitLink(appliedCommit, source),
-    'Latest commit': latestCommit !== appliedCommit && latestCommit && commitLink(latestCommit, source),
+    'Latest commit':
+      latestCommit &&
+      latestCommit !== appliedCommit &&
+      (latest ? commitLink(latestCommit, source) : h('code', short(latestCommit))),
   };
   const known = Object.entries(all).filter(([, value]) => value);
   return h(

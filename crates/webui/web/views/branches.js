@@ -1,9 +1,12 @@
 // The pushed branches, each with what it would change when it is merged.
 
+import { actionsOn } from '../access.js';
 import * as actions from '../actions.js';
+import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
-import { hrefs, section, state, table, title, when } from '../parts.js';
-import { get, query } from '../server.js';
+import { hrefs, section, sourceChoice, sourceLink, state, table, title, when } from '../parts.js';
+import { reportPath } from '../scope.js';
+import { get } from '../server.js';
 import { short } from '../text.js';
 import { plan } from '../plan.js';
 
@@ -13,33 +16,39 @@ const EVERY_MS = 15_000;
 export const branches = {
   name: 'Branches',
   every: EVERY_MS,
-  async load({ parts: [name] }) {
-    const list = await get('mainstay/v1/branches');
-    if (!name) return { list };
+  async load({ parts: [name], values }) {
+    const source = values.get('source') ?? cluster.overview.source;
+    const list = await get(reportPath('branches', { source }));
+    if (!name) return { source, list };
     const branch = list.find((one) => one.name === name);
-    const report = await get(`mainstay/v1/plan${query({ revision: name, merged: true })}`);
-    return { branch, report };
+    if (!branch) throw new Error(`Source ${source} has no branch ${name} besides the one that it tracks.`);
+    // By its ID, so that the plan is that of the commit which Promote names.
+    const report = await get(reportPath('plan', { source, revision: branch.commit, merged: true }));
+    return { source, branch, report };
   },
-  draw({ data: { list, branch, report }, parts: [name] }) {
-    if (name) {
-      const fits = !report.problems.length;
+  draw({ data: { source, list, branch, report } }) {
+    const place = ['Source ', sourceLink(source)];
+    if (branch) {
+      const target = { source, actions: actionsOn(source) };
       return [
-        title(name, h('span', { class: 'buttons' }, fits ? actions.promote(name) : null)),
-        branch
-          ? h(
-              'p',
-              { class: 'facts' },
-              h('span', { class: 'id' }, short(branch.commit)),
-              h('span', branch.subject),
-              h('span', branch.author),
-              when(branch.committedAt),
-            )
-          : null,
+        title(branch.name, h('span', { class: 'buttons' }, !report.problems.length && actions.promote(target, branch))),
+        h(
+          'p',
+          { class: 'facts' },
+          h('span', place),
+          h('span', { class: 'id' }, short(branch.commit)),
+          h('span', branch.subject),
+          h('span', branch.author),
+          when(branch.committedAt),
+        ),
         section('Changes if merged', plan(report)),
       ];
     }
+    // A branch may change every unit, so it belongs to their source.
+    const sources = cluster.overview.status.sources.filter(({ parent }) => !parent);
     return [
-      title('Branches'),
+      title('Branches', h('p', place)),
+      sourceChoice(sources, source, hrefs.branches),
       h('p', { class: 'quiet' }, 'The changes that each pushed branch would make if merged into the applied commit.'),
       table({
         caption: 'Branches',
@@ -49,8 +58,8 @@ export const branches = {
         rows: list.map((one) => ({
           key: one.name,
           cells: [
-            h('a', { href: hrefs.branch(one.name) }, one.name),
-            verdict(one.plan),
+            h('a', { href: hrefs.branch(one.name, source) }, one.name),
+            verdict(one),
             one.subject,
             one.author,
             when(one.committedAt),
@@ -62,9 +71,7 @@ export const branches = {
 };
 
 /** The first line of the plan that the cluster wrote beside the branch. */
-function verdict(text) {
-  if (!text) return state('idle', 'No plan yet');
-  const [line] = text.split('\n');
-  // Plans stored by earlier releases say "admitted".
-  return state(/^Would be (accepted|admitted)/.test(line) ? 'good' : 'bad', line);
+function verdict({ verdict: word, plan: text }) {
+  const look = word ? (word === 'Accepted' ? 'good' : 'bad') : 'idle';
+  return state(look, text?.split('\n')[0] ?? word ?? 'No plan yet');
 }

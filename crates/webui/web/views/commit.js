@@ -1,53 +1,51 @@
 // One commit: its steps, its author, its problems, and the difference that it made.
 
+import { actionsOn } from '../access.js';
 import * as actions from '../actions.js';
 import { activeRelease, recordedRelease, releaseCard } from '../canary.js';
-import { cluster } from '../cluster.js';
-import { crashReport, findCrashes, isAboutExit } from '../crashes.js';
+import { crashReport } from '../crashes.js';
 import { h } from '../draw.js';
 import {
   commitLink,
+  commitState,
   commitTone,
   mark,
   problems,
   section,
-  state,
+  sourceLink,
   title,
   when,
 } from '../parts.js';
 import { plan } from '../plan.js';
-import { commitsPath, reportPath, scope } from '../scope.js';
+import { commitsPath, scope } from '../scope.js';
 import { get } from '../server.js';
-import { clock, parseObject, span } from '../text.js';
+import { clock, span } from '../text.js';
 
-/** A link that does not know the source of its commit names `main`. */
-async function findCommit(named, id) {
-  const others = named === 'main' ? (cluster.overview?.status.sources ?? []).map(({ name }) => name) : [];
-  let failure;
-  for (const source of new Set([named, ...others])) {
-    try {
-      const line = (await get(commitsPath(source))).find(({ commit: one }) => one.startsWith(id));
-      if (line) return { source, line };
-    } catch (error) {
-      failure ??= error;
-    }
-  }
+/** A commit of a source, and the ID of the commit that is applied. */
+async function findCommit(source, id) {
+  if (!id) throw new Error('The URL must name a source and a commit.');
+  const lines = await get(commitsPath(source));
+  const line = lines.find(({ commit: one }) => one.startsWith(id));
+  if (line) return { line, appliedCommit: lines.find(({ running }) => running)?.commit };
   const limit = scope.isRestricted ? ` You see only the commits that affect namespace ${scope.namespace}.` : '';
-  throw failure ?? new Error(`Commit ${id} was not found in source ${named}.${limit}`);
+  throw new Error(`Commit ${id} was not found in source ${source}.${limit}`);
 }
 
 export const commit = {
   name: 'Commit',
-  async load({ parts: [named, id], data }) {
-    const { source, line } = await findCommit(data?.source ?? named, id);
-    const [recorded, evidence] = await Promise.all([recordedRelease(source, line.commit), evidenceOf(line)]);
+  async load({ parts: [source, id], data }) {
+    const { line, appliedCommit } = await findCommit(source, id);
+    const path = commitsPath(source, `/${line.commit}/difference`);
     // What a commit changed never changes.
     const known = data?.difference;
-    if (known && !known.error) return { source, line, recorded, evidence, difference: known };
-    const path = commitsPath(source, `/${line.commit}/difference`);
-    return { source, line, recorded, evidence, difference: await get(path).catch((error) => ({ error })) };
+    const [recorded, difference] = await Promise.all([
+      recordedRelease(source, line.commit),
+      known && !known.error ? known : get(path).catch((error) => ({ error })),
+    ]);
+    return { source, line, appliedCommit, recorded, difference };
   },
-  draw({ data: { source, line, recorded, evidence, difference } }) {
+  draw({ data: { source, line, appliedCommit, recorded, difference } }) {
+    const target = { source, appliedCommit, actions: actionsOn(source) };
     const release = activeRelease(source, line.commit) ?? recorded;
     const warnings = (line.warnings ?? []).filter(({ message }) => message !== line.blockedRollback?.message);
     return [
@@ -57,25 +55,25 @@ export const commit = {
           'span',
           { class: 'buttons' },
           line.running
-            ? actions.revert(source)
-            : line.state !== 'Refused' && !line.failure && actions.goBackTo(source, line.commit),
-          canBeApproved(line) ? actions.approve(source, line.commit) : null,
+            ? actions.revert(target)
+            : line.state !== 'Refused' && !line.failure && actions.goBackTo(target, line.commit),
+          actions.approve(target, line),
         ),
       ),
-      line.blockedRollback ? h('div', { class: 'notices', key: 'notices' }, blockedNotice(line, source)) : null,
+      line.blockedRollback ? h('div', { class: 'notices', key: 'notices' }, blockedNotice(line, target)) : null,
       h(
         'section',
         { class: `card ${commitTone(line)}`, key: 'steps', 'aria-label': 'Stages' },
         h(
           'div',
           { class: 'headline' },
-          state(commitTone(line), line.failure ? 'Rolled back' : line.state),
+          commitState(line),
           line.running ? h('span', { class: 'tag' }, 'applied') : null,
         ),
-        headline(line, evidence),
+        headline(line),
         steps(line.steps),
       ),
-      facts(line, source),
+      facts(line, target),
       release ? releaseCard(release) : null,
       line.problems.length ? section('Problems', problems(line.problems)) : null,
       warnings.length ? section('Warnings', problems(warnings, 'Warnings')) : null,
@@ -91,38 +89,30 @@ export const commit = {
 const whyNoDiff = ({ status, message }) =>
   status === 403 ? 'You do not have permission to see the diffs of this source.' : message;
 
-/** Why the failed rollout of a commit was not rolled back, with the button that reverts it anyway. */
-export const blockedNotice = ({ commit: id, blockedRollback }, source) =>
+/**
+ * Why the failed rollout of a commit was not rolled back, with the button that reverts it anyway.
+ * @param {Record<string, any>} line
+ * @param {actions.Target} target
+ */
+export const blockedNotice = ({ commit: id, blockedRollback }, target) =>
   h(
     'div',
     { class: 'notice bad', key: `blocked ${id}` },
     mark('bad'),
     h('span', blockedRollback.message),
-    actions.revertFailed(source, id),
+    actions.revertFailed(target, id),
   );
 
 /** The message of a commit, without the part that its `blockedNotice` shows. */
 const ownMessage = ({ message = '', blockedRollback }) =>
   blockedRollback ? message.replace(`; ${blockedRollback.message}`, '') : message;
 
-/** What was recorded about a failure; without a rollback, the crashes of the pods that the commit waits for. */
-async function evidenceOf({ failure, message = '' }) {
-  if (failure || !message.includes('pod ')) return failure?.evidence ?? [];
-  const events = await get(reportPath('events')).catch(() => []);
-  const words = new Set(message.split(/[\s:;,/]+/));
-  return events
-    .map((event) => ({ ...event, ...parseObject(event.object) }))
-    .filter(({ kind, namespace, name }) => kind === 'Pod' && words.has(namespace) && words.has(name))
-    .map((event) => `pod ${event.name}: ${event.reason}: ${event.message}`)
-    .reverse();
-}
-
 /** Whether a text only repeats a row of the commit's problems. */
 const isRepeat = (line, text) => line.problems.some(({ message }) => text.includes(message));
 
 /** The message of a commit; for a failed one, the errors of its containers. */
-export function headline(line, evidence = line.failure?.evidence ?? []) {
-  const crashes = findCrashes(evidence).map(crashReport);
+export function headline(line) {
+  const crashes = (line.crashes ?? []).map(crashReport);
   const message = ownMessage(line);
   const isShownBelow = line.failure ? isRepeat(line, message) : line.problems.some((one) => one.message === message);
   return [crashes, message && !isShownBelow ? h('p', { class: 'message' }, message) : null];
@@ -130,20 +120,13 @@ export function headline(line, evidence = line.failure?.evidence ?? []) {
 
 /** The failure of a commit without what the page shows above it. */
 function withoutRepeats(line) {
-  const { problem, evidence } = line.failure;
+  const { problem } = line.failure;
   return {
     ...line.failure,
     problem: isRepeat(line, problem) ? null : problem,
-    evidence: evidence.filter((text) => !isAboutExit(text) && !isRepeat(line, text)),
+    evidence: (line.otherEvidence ?? []).filter((text) => !isRepeat(line, text)),
   };
 }
-
-/** Whether the word of a person lets the commit through: a freeze holds it, or it deletes much. */
-const canBeApproved = ({ state: word, problems: list }) =>
-  word === 'Held' ||
-  (word === 'Refused' &&
-    list.length > 0 &&
-    list.every(({ message }) => message.includes('Prune-Approved: yes')));
 
 /** The steps of a commit, with the time that each took. A namespace's view of a commit has none. */
 export function steps(list) {
@@ -171,7 +154,7 @@ export function steps(list) {
   return h('ol', { class: 'steps' }, list.map(one));
 }
 
-function facts(line, source) {
+function facts(line, { source, appliedCommit }) {
   const fact = (name, ...value) => h('div', { key: name }, h('dt', name), h('dd', value));
   return h(
     'dl',
@@ -179,7 +162,8 @@ function facts(line, source) {
     fact('Commit', h('code', line.commit)),
     fact('Author', line.author, line.email ? h('span', { class: 'quiet' }, ` ${line.email}`) : null),
     fact('Signature', line.signedBy ?? 'not required'),
-    source === 'main' ? null : fact('Source', source),
+    fact('Source', sourceLink(source)),
+    appliedCommit && !line.running ? fact('Applied commit', commitLink(appliedCommit, source)) : null,
     line.parents?.length
       ? fact(
           'Parents',

@@ -2,46 +2,37 @@
 
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
-import { commitTone, firstOf, hrefs, search, state, table, title, when } from '../parts.js';
-import { reportPath } from '../scope.js';
+import { commitState, commitWord, firstOf, hrefs, search, sourceChoice, sourceLink, table, title, when } from '../parts.js';
+import { commitsPath } from '../scope.js';
 import { get } from '../server.js';
 import { matches, short, span } from '../text.js';
 
 export const commits = {
   name: 'Commits',
-  load: ({ values }) => get(reportPath('commits', { source: values.get('source') ?? 'main' })),
+  async load({ values }) {
+    const source = values.get('source') ?? cluster.overview.source;
+    return { source, lines: await get(commitsPath(source)) };
+  },
   draw(open, redraw) {
-    const { data, values } = open;
-    const source = values.get('source') ?? 'main';
-    const wanted = values.get('filter') ?? '';
-    const found = data.filter((line) => matches(wanted, line.subject, line.author, line.commit, line.state));
+    const { source, lines } = open.data;
+    const wanted = open.values.get('filter') ?? '';
+    const found = lines.filter((line) => matches(wanted, line.subject, line.author, line.commit, commitWord(line)));
     return [
-      title('Commits', search('Search commits', open, redraw)),
-      sources(source),
+      title('Commits', h('p', 'Source ', sourceLink(source)), search('Search commits', open, redraw)),
+      sourceChoice(withCommits(cluster.overview.status.sources), source, hrefs.commits),
       commitRows(firstOf(open, found), true, source),
     ];
   },
 };
 
-/** Links to the other sources, when there are any. */
-function sources(current) {
-  const names = cluster.overview.status.sources.map(({ name }) => name);
-  if (names.length < 2) return null;
-  const link = (name) =>
-    h(
-      'a',
-      {
-        key: name,
-        href: `#/commits?source=${encodeURIComponent(name)}`,
-        'aria-current': name === current ? 'true' : null,
-      },
-      name,
-    );
-  return h('nav', { class: 'choices', 'aria-label': 'Sources' }, names.map(link));
+/** A source with units has no commits of its own. */
+function withCommits(sources) {
+  const parents = new Set(sources.map(({ parent }) => parent));
+  return sources.filter(({ name }) => !parents.has(name));
 }
 
-/** A table of commits; `whole` has all columns. */
-export function commitRows(lines, whole, source = 'main') {
+/** A table of the commits of a source; `whole` has all columns. */
+export function commitRows(lines, whole, source) {
   const columns = [
     'Commit',
     'State',
@@ -61,7 +52,7 @@ export function commitRows(lines, whole, source = 'main') {
       cells: [
         h('a', { class: 'id', href: hrefs.commit(line.commit, source) }, short(line.commit)),
         [
-          state(commitTone(line), line.failure ? 'Rolled back' : line.state),
+          commitState(line),
           line.running ? h('span', { class: 'tag' }, 'applied') : null,
         ],
         h('span', { class: 'clip' }, line.subject),

@@ -2,10 +2,10 @@
 
 import * as actions from '../actions.js';
 import { h } from '../draw.js';
-import { CREATED_BY, accountOf, healthOf, load, may, nameOf, originOf, workloadOf } from '../object/data.js';
+import { CREATED_BY, accountOf, applicationOf, healthOf, load, may, nameOf, originOf, workloadOf } from '../object/data.js';
 import { deleteButton, restartButton } from '../object/operations.js';
 import { podLinks, summary } from '../object/summary.js';
-import { commitLink, hrefs, state, title, tone } from '../parts.js';
+import { commitLink, hrefs, sourceLink, state, title, tone } from '../parts.js';
 import { loadStyles } from '../styles.js';
 import { eventRows } from './events.js';
 
@@ -98,15 +98,17 @@ function heading(data) {
  */
 function settledHealth(key, why) {
   const own = why.find(({ what, name }) => `${what} ${name}` === nameOf(key));
-  const word = own?.says.match(/^1\/1 (Ready|NotReported)$/)?.[1];
-  return word ? { state: word, settled: true, faulty: false } : null;
+  const word = own?.state;
+  return word === 'Ready' || word === 'NotReported' ? { state: word, settled: true, faulty: false } : null;
 }
 
 /**
  * The state, and the line and the commit from which the object comes.
  * @param {Data} data
  */
-function facts({ key, live, report, pods, manifest, why }) {
+function facts(data) {
+  const { key, live, report, pods, why } = data;
+  const { source, release } = applicationOf(data);
   const workload = workloadOf(key);
   const health = healthOf(key) ?? (key.kind === 'Pod' ? pods[0] : settledHealth(key, why));
   const creator = live?.metadata.annotations?.[CREATED_BY];
@@ -118,7 +120,9 @@ function facts({ key, live, report, pods, manifest, why }) {
     workload ? h('span', `${workload.ready} of ${workload.desired} ready`) : null,
     place ? h('code', place) : live && h('span', 'Not defined in Git'),
     creator ? h('span', `created by ${accountOf(creator)}`) : null,
-    place && commit ? h('span', 'changed by ', commitLink(commit, workload?.source ?? manifest?.source)) : null,
+    place && commit && source ? h('span', 'changed by ', commitLink(commit, source)) : null,
+    source ? h('span', 'source ', sourceLink(source)) : null,
+    source && release ? h('span', 'Helm release ', h('a', { href: hrefs.application(source, release) }, release)) : null,
   );
 }
 

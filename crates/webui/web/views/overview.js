@@ -1,18 +1,22 @@
 // The first view: the newest commit on its way, what is not healthy, all workloads and nodes.
 
+import { actionsOn } from '../access.js';
 import * as actions from '../actions.js';
 import { releaseCard, releases } from '../canary.js';
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
 import { nodeTable } from '../node-table.js';
 import {
+  applicationTone,
   commitLink,
+  commitState,
   commitTone,
   hrefs,
   mark,
   objectLink,
   problems,
   section,
+  sourceLink,
   state,
   table,
   title,
@@ -31,20 +35,24 @@ const NAMED_MAX = 60;
 const TROUBLES_MAX = 8;
 /** Most workloads that are named above the newest commit. */
 const DOWN_MAX = 3;
+/** Most sources that have a notice; the list of applications has the others. */
+const SOURCES_MAX = 3;
 const COMMITS_MAX = 8;
 
 export const overview = {
   name: 'Overview',
   look: 'wide',
   draw() {
-    const { status, commits, workloads, others = [] } = cluster.overview;
+    const { source, status, commits, workloads, others = [] } = cluster.overview;
+    const running = commits.find((one) => one.running) ?? status.running;
+    const target = { source, appliedCommit: running?.commit, actions: actionsOn(source) };
     // A release that is going well has its own card.
     const isTrouble = (line) => !line.settled && (line.state !== 'Canary' || tone(line) === 'bad');
     const troubles = worstFirst([...others, ...workloads.filter(isTrouble)]);
     return [
-      title('Overview', h('span', { class: 'buttons' }, actions.revert('main'), actions.freeze())),
-      notices(status, commits),
-      commits.length ? newest(commits, status) : first(status),
+      title('Overview', h('span', { class: 'buttons' }, actions.sync(target), actions.revert(target), actions.freeze())),
+      notices(status, commits, target),
+      commits.length ? newest(commits[0], running, source) : first(status, source),
       releases().map(releaseCard),
       h(
         'div',
@@ -58,7 +66,7 @@ export const overview = {
         h(
           'div',
           scope.isRestricted ? null : section('Nodes', nodeTable(status.nodes)),
-          commits.length ? section('Recent commits', commitRows(commits.slice(0, COMMITS_MAX), false)) : null,
+          commits.length ? section('Recent commits', commitRows(commits.slice(0, COMMITS_MAX), false, source)) : null,
         ),
       ),
     ];
@@ -69,18 +77,9 @@ export const overview = {
  * What comes before the newest commit: blocked rollbacks, workloads that are down, freezes, failing sources
  * and servers.
  */
-function notices({ unhealthy = [], freezes = [], sources, log, running }, commits) {
+function notices(status, commits, target) {
+  const { unhealthy = [], freezes = [], log } = status;
   const down = unhealthy.filter(({ unavailableSince }) => unavailableSince).slice(0, DOWN_MAX);
-  const failing = sources.flatMap(({ name, conditions }) =>
-    conditions
-      .filter(({ status }) => status === 'False')
-      // A new cluster's repository has no branch until the first push.
-      .filter(({ reason }) => running || reason !== 'ReferenceMissing')
-      .map(({ type, reason, message }) => ({
-        key: `${name} ${type}`,
-        text: `Source ${name}: ${message || reason}`,
-      })),
-  );
   const silent = (log.members ?? []).filter(({ silentSeconds = 0 }) => silentSeconds >= 5);
   const lost = silent.map(({ address, silentSeconds }) => ({
     key: address,
@@ -93,7 +92,7 @@ function notices({ unhealthy = [], freezes = [], sources, log, running }, commit
       text: `Server ${address} is unavailable: its disk is full, or its Raft log is being repaired.`,
     }));
   const all = [
-    commits.filter((line) => line.blockedRollback).map((line) => blockedNotice(line, 'main')),
+    commits.filter((line) => line.blockedRollback).map((line) => blockedNotice(line, target)),
     down.map((line) =>
       h(
         'div',
@@ -111,29 +110,55 @@ function notices({ unhealthy = [], freezes = [], sources, log, running }, commit
         actions.thaw(name),
       ),
     ),
-    [...failing, ...lost, ...impaired].map(({ key, text }) =>
+    sourceNotices(status, target.source, commits[0]),
+    [...lost, ...impaired].map(({ key, text }) =>
       h('div', { class: 'notice bad', key }, mark('bad'), h('span', text)),
     ),
   ].flat();
   return all.length ? h('div', { class: 'notices', key: 'notices' }, all) : null;
 }
 
+/** The sources that fail or wait, the failing ones first. */
+function sourceNotices({ sources, running }, shown, latest) {
+  const isBad = ({ state: word }) => applicationTone(word) === 'bad';
+  // The card below shows a commit of this source, or asks for the first push, before which there is no branch.
+  const isOnCard = ({ name, state: word, reason }) => {
+    if (name !== shown) return false;
+    if (reason === 'ReferenceMissing') return !running;
+    return word === 'Waiting' ? latest?.waiting : latest && word !== 'Unreachable';
+  };
+  const troubled = sources.filter((one) => (isBad(one) || one.state === 'Waiting') && !isOnCard(one));
+  // An unreachable source explains the state of its units; otherwise the units explain the state of their source.
+  const unreachable = new Set(troubled.filter((one) => one.state === 'Unreachable').map(({ name }) => name));
+  const parents = new Set(troubled.map(({ parent }) => parent));
+  const causes = troubled
+    .filter(({ name, parent }) => !unreachable.has(parent) && (unreachable.has(name) || !parents.has(name)))
+    .sort((a, b) => isBad(b) - isBad(a));
+  const notice = (key, look, ...text) => h('div', { class: `notice ${look}`, key }, mark(look), h('p', text));
+  const named = causes.slice(0, SOURCES_MAX).map(({ name, state: word, reason, message }) =>
+    notice(`source ${name}`, applicationTone(word), 'Source ', sourceLink(name), `: ${message || reason || word}`),
+  );
+  if (causes.length <= SOURCES_MAX) return named;
+  const more = h('a', { href: '#/applications' }, count(causes.length - SOURCES_MAX, 'more source'));
+  return [...named, notice('sources', applicationTone(causes[SOURCES_MAX].state), 'Failing or waiting: ', more)];
+}
+
 /** The newest commit, and the one that runs if that is another one. */
-function newest([line, ...older], status) {
-  const running = [line, ...older].find((one) => one.running) ?? status.running;
+function newest(line, running, source) {
   return h(
     'section',
     { class: `card ${commitTone(line)}`, key: 'newest', 'aria-label': 'Latest commit' },
     h(
       'div',
       { class: 'headline' },
-      state(commitTone(line), line.failure ? 'Rolled back' : line.state),
-      h('a', { class: 'subject', href: hrefs.commit(line.commit) }, line.subject),
+      commitState(line),
+      h('a', { class: 'subject', href: hrefs.commit(line.commit, source) }, line.subject),
     ),
     h(
       'p',
       { class: 'facts' },
-      commitLink(line.commit),
+      h('span', 'Source ', sourceLink(source)),
+      commitLink(line.commit, source),
       h('span', line.author),
       line.signedBy ? h('span', `signed by ${line.signedBy}`) : null,
       when(line.seenAt ?? line.admittedAt),
@@ -146,24 +171,22 @@ function newest([line, ...older], status) {
           'p',
           { class: 'message' },
           'Applied commit: ',
-          commitLink(running.commit),
+          commitLink(running.commit, source),
           ` “${running.subject}”.`,
         )
       : null,
   );
 }
 
-function first({ sources }) {
-  const main = sources.find(({ name }) => name === 'main');
+function first({ sources }, source) {
+  const known = sources.find(({ name }) => name === source);
   return h(
     'section',
     { class: 'card idle', key: 'newest' },
     h(
       'p',
-      'No commit has been applied yet. Push manifests to ',
-      h('code', main?.reference ?? 'main'),
-      main ? [' in ', h('code', main.url)] : null,
-      '.',
+      'No commit has been applied yet.',
+      known ? [' Push manifests to ', h('code', known.reference), ' in ', h('code', known.url), '.'] : null,
     ),
   );
 }

@@ -2,11 +2,11 @@
 
 import { cluster } from '../cluster.js';
 import { h } from '../draw.js';
-import { commitLink, firstOf, hrefs, mark, objectLink, search, title } from '../parts.js';
+import { commitLink, firstOf, hrefs, mark, objectLink, search, sourceLink, title, tone } from '../parts.js';
 import { namespaceFilter, namespaceOf } from '../resources/filters.js';
-import { reportPath } from '../scope.js';
+import { reportPath, sourceOf } from '../scope.js';
 import { get } from '../server.js';
-import { count, matches, parseObject, stateWord } from '../text.js';
+import { count, description, matches, parseObject } from '../text.js';
 
 /** Most objects whose branches are open at first. */
 const OPEN_MAX = 40;
@@ -25,7 +25,7 @@ export const tree = {
       .filter((one) => !namespace || parseObject(one.object).namespace === namespace)
       .filter((one) => matches(wanted, one.object, one.place ?? '', says(one)));
     const isOpen = found.length <= OPEN_MAX;
-    const sources = [...Map.groupBy(firstOf(open, found), ({ source = 'main' }) => source)];
+    const sources = [...Map.groupBy(firstOf(open, found), sourceOf)];
     return [
       title('Tree', namespaceFilter(open, redraw), search('Search objects', open, redraw)),
       found.length
@@ -36,7 +36,7 @@ export const tree = {
   },
 };
 
-const says = (one) => stateWord(parseObject(one.object).kind, one.says);
+const says = (one) => description(parseObject(one.object).kind, one);
 const isFine = (one) => one.settled && (one.children ?? []).every(isFine);
 const worst = (all) => (all.every(isFine) ? 'good' : all.every(({ settled }) => settled) ? 'busy' : 'bad');
 
@@ -52,7 +52,7 @@ function branch(key, look, head, inside, { isOpen, redraw }) {
 }
 
 function source(name, objects, options) {
-  const { sources, running, ownSource } = cluster.overview.status;
+  const { sources, running } = cluster.overview.status;
   const known = sources.find((one) => one.name === name);
   const files = [...Map.groupBy(objects, ({ place = '' }) => place.replace(/:\d+$/, ''))].sort(([a], [b]) =>
     a < b ? -1 : 1,
@@ -60,13 +60,13 @@ function source(name, objects, options) {
   return h(
     'section',
     { class: 'tree', key: name },
-    h('h2', `Source ${name}`),
+    h('h2', 'Source ', sourceLink(name)),
     h(
       'p',
       { class: 'facts' },
       known ? h('span', `${known.url} ${known.reference}`) : null,
-      name === (ownSource?.name ?? 'main') && running
-        ? h('span', 'applied commit ', commitLink(running.commit), ` “${running.subject}”`)
+      name === cluster.overview.source && running
+        ? h('span', 'applied commit ', commitLink(running.commit, name), ` “${running.subject}”`)
         : null,
     ),
     files.map(([file, inside]) =>
@@ -89,11 +89,7 @@ function source(name, objects, options) {
 function object(one, source) {
   const [kind] = one.object.split(' ');
   const line = one.place?.split(':').at(-1);
-  const look = one.settled
-    ? 'good'
-    : /Progressing|Pending|Creating|Terminating/.test(one.says)
-      ? 'busy'
-      : 'bad';
+  const look = one.settled ? 'good' : tone(one);
   return h(
     'li',
     { key: one.object },

@@ -6,6 +6,7 @@ import { commitLink, objectLink, search, state, title, tone, worstFirst } from '
 import { namespaceFilter, namespaceOf, sortableTable } from '../resources/filters.js';
 import { USAGE_COLUMNS, usageCells, usageKey, workloadUsage } from '../resources/usage.js';
 import { keepValue } from '../routes.js';
+import { sourceOf } from '../scope.js';
 import { count, matches } from '../text.js';
 
 export const workloads = {
@@ -57,7 +58,7 @@ export const workloads = {
             state(tone(line), line.state),
             line.message ?? '',
             ...usageCells(usage.get(`${line.kind} ${usageKey(line)}`)),
-            line.commit ? commitLink(line.commit, line.source) : '',
+            line.commit ? commitLink(line.commit, sourceOf(line)) : '',
           ],
         }),
       }),
