@@ -3,10 +3,11 @@
 import { forget } from './access.js';
 import { cluster, reconnect } from './cluster.js';
 import { h } from './draw.js';
+import { signInButtons, signInError } from './oidc.js';
 import { chooseNamespace, chosenNamespace, forgetNamespace } from './scope.js';
-import { forgetToken, keepToken, token } from './server.js';
+import { forgetToken, keepToken, session, token } from './server.js';
 
-/** Asks for a token, or for a namespace if the server knows the user and rejects the request. */
+/** Offers to sign in or paste a token, or asks for a namespace if the server knows the user and rejects the request. */
 export const login = () => (cluster.refusal.status === 403 ? namespaceForm() : tokenForm());
 
 /** The attributes of a field for a namespace: a restricted user may not list them. */
@@ -30,10 +31,19 @@ function namespaceForm() {
   );
 }
 
+/** Why the token that the tab has does not work. */
+function rejection() {
+  const { issuer, error } = session() ?? {};
+  if (error) return `Your session could not be renewed: ${error}`;
+  if (issuer) return `The token from ${issuer} has expired, or the server does not accept it.`;
+  return token() && 'The server rejected this token.';
+}
+
 function tokenForm() {
-  const refused = token() && 'The server rejected this token.';
+  const refused = signInError.message || rejection();
   const submit = (event) => {
     event.preventDefault();
+    signInError.message = '';
     keepToken(new FormData(event.target).get('token').trim());
     enter();
   };
@@ -41,7 +51,8 @@ function tokenForm() {
     'form',
     { class: 'login', onsubmit: submit },
     h('h1', { tabindex: '-1' }, 'Log in'),
-    refused ? h('p', { class: 'error', role: 'alert' }, refused) : null,
+    refused ? h('p', { class: 'error', role: 'alert', key: 'error' }, refused) : null,
+    signInButtons(),
     h('label', 'Token', h('input', { name: 'token', type: 'password', required: true, autocomplete: 'off' })),
     h(
       'p',

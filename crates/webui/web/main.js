@@ -1,14 +1,15 @@
 // Starts the page: finds the view that the address names, and draws it again when the cluster changes.
 
 import { onAnswer, user } from './access.js';
-import { cluster, follow } from './cluster.js';
+import { cluster, follow, reconnect } from './cluster.js';
 import { draw, h } from './draw.js';
 import * as keys from './keys.js';
 import { NAMESPACE_FIELD, leave, login, submitNamespace } from './login.js';
+import { finishSignIn } from './oidc.js';
 import { commitWord } from './parts.js';
 import { keepScroll, restoreScroll, route } from './routes.js';
 import { chooseNamespace, chosenNamespace, scope } from './scope.js';
-import { token } from './server.js';
+import { renewToken, token } from './server.js';
 import { short, span } from './text.js';
 import { commit } from './views/commit.js';
 import { commits } from './views/commits.js';
@@ -65,6 +66,9 @@ const ROWS = 100;
 
 /** Milliseconds after which ages are drawn again. */
 const AGES_MS = 10_000;
+
+/** Milliseconds between two checks of the token's age, so that it is also fresh for a terminal. */
+const RENEWAL_MS = 10_000;
 
 const main = document.getElementById('main');
 
@@ -259,6 +263,8 @@ addEventListener('redraw', redrawSoon);
 addEventListener('reload', update);
 addEventListener('hashchange', enter);
 setInterval(() => document.hidden || (connection(), redraw()), AGES_MS);
+setInterval(async () => (await renewToken()) && cluster.refusal?.status === 401 && reconnect(), RENEWAL_MS);
+await finishSignIn();
 let isKnown = false;
 follow(async () => {
   if (!isKnown && cluster.refusal?.status === 403) whoami();
