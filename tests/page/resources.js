@@ -7,16 +7,14 @@ const { execFileSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
 const { enter, open, start } = require('./browser.js');
+const { inspect, logIn, runChecks } = require('./checks.js');
 
 /** @import { Page } from 'playwright-core' */
 
 /** The administrator's page, the server's own, and a clone of the repository. */
 const { PAGE, SERVER, WORK } = process.env;
-const axe = fs.readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8');
 const SHOP = fs.readFileSync(path.join(__dirname, 'shop.yaml'), 'utf8');
 
-/** The time for a rollout or the first metrics, on a busy machine. */
-const WAIT_MS_MAX = 60_000;
 const MEMORY = /\d [KMG]iB/;
 
 /** @param {number} deadline The seconds after which the rollout fails. */
@@ -62,38 +60,18 @@ const see = (page, text) => page.locator('main').getByText(text, { exact: true }
 const choose = (page, name, option) => page.getByRole('combobox', { name }).selectOption(option);
 
 /**
- * Checks that the open view has no markup from objects, is accessible in both color schemes, and fits a phone.
+ * A report would round seven restarts down to five.
  * @param {Page} page
  */
-async function inspect(page) {
-  assert.equal(await page.locator('main b').count(), 0);
-  for (const [colorScheme, width] of Object.entries({ dark: 390, light: 1280 })) {
-    await page.setViewportSize({ width, height: 800 });
-    await page.emulateMedia({ colorScheme });
-    await page.waitForFunction(() => document.documentElement.scrollWidth <= innerWidth);
-    const { violations } = await page.evaluate(`${axe}; axe.run({ resultTypes: ['violations'] })`);
-    const serious = violations.filter(({ impact }) => ['serious', 'critical'].includes(impact));
-    assert.equal(serious.map(({ id, nodes }) => `${id}: ${nodes[0].html}`).join('\n'), '');
-  }
-}
-
-/** @type {string[]} */
-const errors = [];
-
-/** @type {(page: Page, namespace: string, account: string) => Promise<Page>} */
-async function logIn(page, namespace, account) {
-  const token = await page.evaluate(async (address) => {
-    const body = JSON.stringify({ apiVersion: 'authentication.k8s.io/v1', kind: 'TokenRequest', spec: {} });
-    const response = await fetch(address, { method: 'POST', body, headers: { 'content-type': 'application/json' } });
-    return (await response.json()).status.token;
-  }, `../api/v1/namespaces/${namespace}/serviceaccounts/${account}/token`);
-  const other = await page.context().browser().newPage({ ignoreHTTPSErrors: true });
-  other.on('pageerror', (error) => errors.push(error.message));
-  await other.goto(SERVER);
-  await other.getByLabel('Token').fill(token);
-  await other.keyboard.press('Enter');
-  await other.getByRole('heading', { name: 'Overview' }).waitFor();
-  return other;
+async function expectExactRestarts(page) {
+  const pods = '**/namespaces/shop/pods?labelSelector=app%3Dpayments';
+  const json = await page.evaluate(async () => (await fetch('../api/v1/namespaces/shop/pods')).json());
+  for (const { status } of json.items) status.containerStatuses[0].restartCount = 7;
+  await page.route(pods, (route) => route.fulfill({ json }));
+  await open(page, '#/objects/Deployment/shop/payments');
+  await page.getByLabel('Failure').getByText('Container payments exited with code 101').waitFor();
+  assert.deepEqual(await section(page, 'Pods').locator('[data-label=Restarts]').allInnerTexts(), ['7', '7']);
+  await page.unroute(pods);
 }
 
 /** @type {Record<string, (page: Page) => Promise<void>>} */
@@ -280,6 +258,7 @@ const checks = {
     await page.getByLabel('Stages').getByText('<b>bad flag</b>').waitFor();
     await open(page, '#/resources/Pod');
     await see(page, 'CrashLoopBackOff');
+    await expectExactRestarts(page);
     await open(page, '#/logs/shop/deployment%2Fpayments?previous=yes');
     await page.getByRole('log').getByText('bad flag').nth(1).waitFor();
     push('Stop waiting', 'payments.yaml', crashing(1));
@@ -294,26 +273,11 @@ const checks = {
 async function main() {
   assert(PAGE && SERVER && WORK, 'PAGE, SERVER and WORK must be set');
   const browser = await start();
-  const { page } = await enter(browser, PAGE);
-  page.setDefaultTimeout(WAIT_MS_MAX);
-  page.on('pageerror', (error) => errors.push(error.message));
-  // Pods come and go between two requests, and the browser reports each such response.
-  const isError = (message) => message.type() === 'error' && !message.text().startsWith('Failed to load resource');
-  page.on('console', (message) => isError(message) && errors.push(message.text()));
-  for (const [name, check] of Object.entries(checks)) {
-    const began = Date.now();
-    try {
-      await check(page);
-      console.error(`ok ${name} (${Date.now() - began} ms)`);
-    } catch (error) {
-      const last = browser.contexts().at(-1).pages()[0];
-      console.error(`FAILED ${name}: ${error.stack}\n${await last.innerText('body').catch(() => '')}`);
-      process.exitCode = 1;
-      break;
-    }
+  try {
+    await runChecks((await enter(browser, PAGE)).page, checks);
+  } finally {
+    await browser.close();
   }
-  await browser.close();
-  assert.deepEqual(errors, [], 'the page reports errors');
 }
 
 main();
