@@ -156,6 +156,7 @@ const checks = {
     await page.getByText('wiki 1.2.3').waitFor();
     await row(page, 'default/wiki ConfigMap Applied').getByRole('link').first().click();
     await heading(page, 'ConfigMap default/wiki');
+    await page.getByRole('link', { name: 'default/docs' }).waitFor();
     await page.getByRole('link', { name: short(tipOf('apps')) }).first().click();
     await heading(page, 'Start apps');
     await page.getByRole('link', { name: 'apps-wiki', exact: true }).click();
@@ -225,6 +226,7 @@ const checks = {
     await open(member, '#/objects/ServiceAccount/shop/team');
     await member.getByRole('link', { name: short(tipOf('main')) }).first().click();
     await heading(member, 'Add the teams');
+    assert.equal(await member.getByRole('link', { name: 'main', exact: true }).count(), 0);
     await member.close();
   },
 

@@ -1,8 +1,9 @@
 // Parts that several views use: marks of a state, links to things, tables, times.
 
-import { now } from './cluster.js';
+import { cluster, now } from './cluster.js';
 import { h } from './draw.js';
 import { keepValue } from './routes.js';
+import { scope } from './scope.js';
 import { query } from './server.js';
 import { ago, clock, parseObject, short } from './text.js';
 
@@ -127,7 +128,14 @@ export const hrefs = {
 
 export const commitLink = (id, source) => h('a', { class: 'id', href: hrefs.commit(id, source) }, short(id));
 
-export const sourceLink = (source) => h('a', { href: hrefs.application(source) }, source);
+/**
+ * A link to a source, or to its Helm release `namespace/name`. A team's objects may come from a source whose page the
+ * team cannot read.
+ */
+export function sourceLink(source, release = '') {
+  const isReadable = !scope.isRestricted || cluster.overview.status.sources.some(({ name }) => name === source);
+  return isReadable ? h('a', { href: hrefs.application(source, release) }, release || source) : release || source;
+}
 
 /** A link to an object, with its namespace in a quieter tone. */
 export function objectLink(object, attributes = {}) {

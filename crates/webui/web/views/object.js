@@ -122,7 +122,7 @@ function facts(data) {
     creator ? h('span', `created by ${accountOf(creator)}`) : null,
     place && commit && source ? h('span', 'changed by ', commitLink(commit, source)) : null,
     source ? h('span', 'source ', sourceLink(source)) : null,
-    source && release ? h('span', 'Helm release ', h('a', { href: hrefs.application(source, release) }, release)) : null,
+    source && release ? h('span', 'Helm release ', sourceLink(source, release)) : null,
   );
 }
 
