@@ -40,6 +40,7 @@ mod sessions;
 #[allow(dead_code, reason = "a measurement uses a part of it")]
 #[path = "../tests/cluster/replication/store.rs"]
 mod store;
+mod units;
 mod watchers;
 #[allow(dead_code, reason = "a measurement uses a part of it")]
 #[path = "../tests/cluster/world.rs"]
@@ -55,7 +56,7 @@ static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
 type Run = fn() -> Result<()>;
 
 /// The measurements by name.
-const ALL: [(&str, Run); 28] = [
+const ALL: [(&str, Run); 29] = [
     ("admission", admission::run),
     ("agent", agent::run),
     ("bump", folders::bumped),
@@ -82,6 +83,7 @@ const ALL: [(&str, Run); 28] = [
     ("services", services::run),
     ("sessions", sessions::run),
     ("start", pods::start),
+    ("units", units::run),
     ("watchers", watchers::run),
     ("write", write::run),
 ];

@@ -5,6 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 use serde_json::Value;
 
 use super::{
+    git_server::HttpServer,
     notices::{Fake, TOKEN},
     sources::{TEAM, Team, map, stuck},
     world::{World, git, kubectls},
@@ -51,6 +52,7 @@ struct Application {
     /// The name of the checkout, and with `.git` that of the repository.
     repository: (&'static str, &'static str),
     host: Fake,
+    _git: HttpServer,
     _token: tempfile::NamedTempFile,
 }
 
@@ -64,11 +66,15 @@ impl Application {
             host.port,
             token.path()
         );
+        let mut http = None;
         let world = World::up_from(1, config.leak(), |dir| {
             super::world::repository(dir, &[]);
-            ", intervalSeconds: 1, deadlineSeconds: 4".to_owned()
+            let url = http.insert(HttpServer::start(dir, None)).url("repo.git");
+            git(&dir.join("repo.git"), &["config", "http.receivepack", "true"]);
+            format!("url: {url:?}, intervalSeconds: 1, deadlines: [{{path: apps, seconds: 4}}]")
         });
-        let team = Team::of(world);
+        let (team, http) = (Team::of(world), http.unwrap());
+        team.git(&["config", "http.receivepack", "true"]);
         let (name, repository, declaration) = match shape {
             Shape::Main => ("main", ("work", "repo.git"), TEAM.to_owned()),
             Shape::Source => {
@@ -84,8 +90,13 @@ impl Application {
             team.writes("apps/web/map.yaml", &map("web", "team", "first"));
             team.pushes_all("first");
         }
-        team.world.pushes("team.yaml", &declaration);
-        let application = Self { team, name, repository, host, _token: token };
+        // A push to a local path runs no hooks.
+        let local = format!(
+            "file://{}",
+            fs::canonicalize(team.world.work().join("../team.git")).unwrap().display()
+        );
+        team.world.pushes("team.yaml", &declaration.replace(&local, &http.url("team.git")));
+        let application = Self { team, name, repository, host, _git: http, _token: token };
         application.push("map.yaml", &map("web", "team", "one"));
         application.team.is("web", "one");
         application.becomes("Healthy");
@@ -205,7 +216,7 @@ fn rollbacks_name_their_source_and_commit(application: &Application) {
         ))
     };
     let refusal = rollback(&seen).unwrap_err();
-    assert!(refusal.contains(&later[..7]), "{refusal}");
+    assert!(refusal.contains("another commit was applied in the meantime"), "{refusal}");
     rollback(&later).unwrap();
     application.team.is("web", "two");
 }
@@ -285,7 +296,21 @@ fn freeze_takes_effect_although_the_branch_is_protected() {
     assert_eq!(application.team.value("web"), "one");
     assert_eq!(application.report()["commits"][0]["canApprove"], true);
     assert!(world.git(&["grep", "-l", "incident", "mainstay/unpushed/main"]).contains(".yaml"));
+    let hook = application.bare().join("hooks/pre-receive");
+    fs::copy(world.work().join("../repo.git/hooks/pre-receive"), &hook).unwrap();
+    let (is_ok, text) = application.run("approve --reason urgent");
+    let branch =
+        text.split_whitespace().find(|word| word.starts_with("mainstay/write/")).filter(|_| !is_ok);
+    git(
+        &application.bare(),
+        &["update-ref", "refs/heads/main", branch.unwrap_or_else(|| panic!("{text}"))],
+    );
+    application.team.is("web", "two");
+
+    fs::remove_file(hook).unwrap();
+    application.push("map.yaml", &map("web", "team", "three"));
+    application.becomes("Frozen");
     let (is_ok, text) = run(world, "thaw");
     assert!(is_ok, "{text}");
-    application.team.is("web", "two");
+    application.team.is("web", "three");
 }

@@ -247,18 +247,22 @@ fn write_fails_without_effect_when_the_push_fails() {
     let scale = ["scale", "deployment", "web", "-n", "shop", "--replicas=7"];
     let replicas = ["get", "deployment", "web", "-n", "shop", "-o", "jsonpath={.spec.replicas}"];
     world.guard("#!/bin/sh\nexit 1\n");
-    let refused = world.kubectl(0, "kubectl", &scale).unwrap_err();
-    assert!(refused.contains("Forbidden") && refused.contains("pre-receive hook"), "{refused}");
-    assert_eq!(world.kubectl(0, "kubectl", &replicas).unwrap(), "2");
-    world.hide(true);
     let label = ["label", "deployment", "web", "-n", "shop", "tier=front"];
+    let tier = ["get", "deployment", "web", "-n", "shop", "-o", "jsonpath={.metadata.labels.tier}"];
+    let refused = world.kubectl(0, "kubectl", &label).unwrap_err();
+    assert!(refused.contains("Forbidden") && refused.contains("pre-receive hook"), "{refused}");
+    world.hide(true);
     let away = world.kubectl(0, "kubectl", &label).unwrap_err();
     assert!(away.contains("is managed in Git") && away.contains("cannot reach"), "{away}");
-    assert_eq!(world.kubectl(0, "kubectl", &replicas).unwrap(), "2");
+    assert_eq!(world.kubectl(0, "kubectl", &tier).unwrap(), "");
     world.hide(false);
-    world.guard("");
+
+    // An operational write takes effect at once, and is pushed when the branch accepts it.
     world.kubectl(0, "kubectl", &scale).unwrap();
     assert_eq!(world.kubectl(0, "kubectl", &replicas).unwrap(), "7");
+    world.guard("");
+    world.kubectl(0, "kubectl", &label).unwrap();
+    assert!(world.git(&["grep", "replicas", "main"]).contains("replicas: 7"));
 }
 
 /// A Deployment that never gets ready, as there is no node, and a Deployment that waits for it.

@@ -120,7 +120,10 @@ fn cluster_freeze_blocks_commits_of_a_team_source() {
     let (waited, code) = waits(&held, "1s");
     assert!(code == Some(1) && waited.contains("is held (Frozen)"), "{waited}");
     let (status, _) = mainstay(&world, &["status"]);
-    assert!(status.contains("source team file://") && status.contains("the audit"), "{status}");
+    assert!(
+        status.contains("team: Frozen: blocked by freeze") && status.contains("the audit"),
+        "{status}"
+    );
     let there = || world.kubectl(0, "kubectl", &["get", "cm", "two", "-n", "free"]).is_ok();
     assert!(!there());
     // The main source keeps syncing: the freeze applies only to the team's source.

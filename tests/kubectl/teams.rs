@@ -146,9 +146,8 @@ fn a_team_cannot_harm_others_with_kubectl() {
         job["metadata"]["annotations"] = json!({ key: value });
         teams.create(&job).unwrap();
     }
-    // The directory of the team's objects is one chain of waves.
     world.pulls();
-    world.pushes("shop/bank.yaml", &stuck("bank"));
+    world.pushes("stuck.yaml", &stuck("bank"));
     teams.await_text(&["pods", "-n", "bank"], "web-");
     teams.assert_bank_can_write();
 }

@@ -128,7 +128,7 @@ fn only_a_commit_that_may_repair_a_webhook_is_applied_while_it_is_down() {
         world.until("wait names the webhook", || {
             let waited = world.asks(&["wait", "--commit", tip.trim(), "--timeout", "1s"]);
             let text = String::from_utf8([waited.stdout, waited.stderr].concat()).unwrap();
-            text.contains("waits for a webhook") && text.contains("guard.example.org")
+            text.contains("waiting for a webhook") && text.contains("guard.example.org")
         });
         assert_eq!(get(&world, "configmap/app", ".data.size"), size.to_string());
 

@@ -190,11 +190,11 @@ impl World {
         let (port, metrics) = (testutil::reserve_port(), testutil::reserve_port());
         let dir = self.dir.path().join(format!("s{}", self.servers.len()));
         let config = dir.with_extension("yaml");
+        let local = format!("url: \"file://{}\"", self.repository().display());
+        let url = if self.source.starts_with("url:") { "" } else { &local };
         let text = format!(
-            "listen: 127.0.0.1:{port}\nmetrics: 127.0.0.1:{metrics}\nsource: {{url: \"file://{}\"{}}}\n{}",
-            self.dir.path().join("repo.git").display(),
-            self.source,
-            self.config
+            "listen: 127.0.0.1:{port}\nmetrics: 127.0.0.1:{metrics}\nsource: {{{url}{}}}\n{}",
+            self.source, self.config
         );
         fs::write(&config, text).unwrap();
         let config = config.to_str().unwrap().to_owned();

@@ -16,8 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Api, Failure, User, authz,
     cli_routes::{is_followed, main_source},
-    fairness::previews,
-    gzip,
+    gzip, previews,
 };
 
 /// The state of a source or unit after it was fetched.

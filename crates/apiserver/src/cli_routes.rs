@@ -30,7 +30,7 @@ use super::{
     gzip,
     streams::log::{self, LogRequest},
 };
-use crate::{PromoteRequest, RollbackRequest, fairness::previews};
+use crate::{PromoteRequest, RollbackRequest, previews};
 
 pub use crate::backend::RollbackReport;
 

@@ -60,6 +60,7 @@ mod monitoring;
 mod negotiate;
 mod openapi;
 mod patch;
+mod previews;
 mod protobuf;
 mod query;
 mod request;

@@ -13,15 +13,14 @@ use axum::{
 
 use crate::{Api, Failure, LoginProvider, LoginRequest};
 
-/// The path, which needs no authentication.
-pub(crate) const PATH: &str = "/mainstay/v1/login";
-
 /// Maximum size of a request in bytes. Large refresh tokens take a few KiB.
 const REQUEST_BYTES_MAX: usize = 32 << 10;
 
 pub(super) fn routes() -> Router<Api> {
-    Router::new()
-        .route(PATH, get(providers).post(exchange).layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)))
+    Router::new().route(
+        crate::authz::LOGIN_PATH,
+        get(providers).post(exchange).layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)),
+    )
 }
 
 async fn providers(State(api): State<Api>) -> Json<Vec<LoginProvider>> {

@@ -45,7 +45,7 @@ async fn manifest(
         ..ResourceInfo::default()
     };
     authz::demand(&view, &user, "get", &resource)?;
-    let _turn = crate::fairness::previews::turn(&api, &user).await?;
+    let _turn = crate::previews::turn(&api, &user).await?;
     let report = api.backend.manifest(key.clone()).await?;
     let mut report = report.ok_or_else(|| Failure::not_found(format!("{key} is not in Git")))?;
     report.can_read_files = authz::can_read_files(&view, &user, &report.source);

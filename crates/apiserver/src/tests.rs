@@ -563,7 +563,7 @@ async fn errors_are_kubernetes_status_objects() {
         400 "BadRequest": "invalid object reference \"web\": use the form deployment/web or pod/web-1"
         400 "BadRequest": "unknown kind \"gadget\"; known kinds: namespace, customresourcedefinition, serviceaccount, limitrange, resourcequota, clusterrole, role, storageclass, runtimeclass, clustertrustbundle, priorityclass, configmap, secret, persistentvolume, clusterrolebinding, rolebinding, ingressclass, servicecidr, service, persistentvolumeclaim, networkpolicy, poddisruptionbudget, pod, replicaset, deployment, statefulset, daemonset, ingress, replicationcontroller, job, cronjob, node, componentstatus, endpoints, controllerrevision, lease, endpointslice, event, commit, gitsource, freeze, certificatesigningrequest, mutatingadmissionpolicy, mutatingadmissionpolicybinding, mutatingwebhookconfiguration, validatingadmissionpolicy, validatingadmissionpolicybinding, validatingwebhookconfiguration, apiservice, horizontalpodautoscaler, backendtlspolicy, grpcroute, gateway, gatewayclass, httproute, referencegrant, tcproute, tlsroute, udproute"
         404 "NotFound": "Pod shop/none not found"
-        400 "BadRequest": "Service shop/web has no logs: specify a pod or a deployment"
+        400 "BadRequest": "Service shop/web has no logs: specify a pod or a workload"
         400 "BadRequest": "Pod shop/web-1-0 has no container \"db\"; choose one of: web"
         400 "BadRequest": "\"abc\" is not a full commit id"
     "#]].assert_eq(&answers);

@@ -57,9 +57,12 @@ pub fn is_news(view: &View, source: &str, tip: &CommitId, now: Timestamp) -> boo
     if view.head_of(source).is_some_and(|head| head.commit == *tip) {
         return false;
     }
-    let known = view.get::<Commit>("", tip.as_str());
-    known.map(|commit| &commit.status).is_none_or(|status| match status.state {
-        CommitState::Refused => false,
+    let record = view.object(&Key::of::<Commit>("", tip.as_str()));
+    let known = record.and_then(|record| Some((record, &record.view::<Commit>()?.status)));
+    known.is_none_or(|(record, status)| match status.state {
+        CommitState::Refused => {
+            crate::handover::is_offered(view, source, &status.problems, record.revision())
+        }
         CommitState::Held => {
             status.hold.as_ref().is_none_or(|hold| freeze::has_ended(view, hold, now))
         }

@@ -100,7 +100,7 @@ mod tests {
     /// Must not happen: a commit of a team's source is reported to a Git host that does not have
     /// it.
     #[test]
-    fn git_hosts_are_notified_of_the_main_source_only_and_webhooks_of_all() {
+    fn git_host_hears_only_of_its_repository_and_a_webhook_of_all() {
         let id = CommitId::parse(&"a".repeat(40)).unwrap();
         let hears = |kind, source| {
             let to = NotificationReceiver { name: "x".to_owned(), kind, sources: Vec::new() };

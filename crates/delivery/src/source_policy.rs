@@ -63,7 +63,13 @@ pub(crate) fn is_news(view: &View, name: &str, tip: &CommitId, now: Timestamp) -
         return !freeze::still_holds(view, hold, judged.revision, now);
     }
     if refused_commit.as_deref() == Some(tip.as_str()) {
-        return source.spec.service_account.is_some() && rbac::newest(view).0 > judged.revision;
+        return source.spec.service_account.is_some() && rbac::newest(view).0 > judged.revision
+            || crate::handover::is_offered(
+                view,
+                name,
+                &source.status.problems,
+                model::Revision(judged.revision),
+            );
     }
     refused_commit.is_some() || head != Some(tip)
 }

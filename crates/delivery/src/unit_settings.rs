@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use model::Problem;
 use serde::Deserialize;
 
-use crate::units::Tip;
+use crate::unit_tip::Tip;
 
 /// The name of the file.
 pub const FILE: &str = ".mainstay.yaml";

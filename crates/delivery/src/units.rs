@@ -4,10 +4,7 @@
 //! units whose directory was removed, and summarizes their state. In all other respects, a unit is
 //! a source like any other ([`source_policy`]; docs/adr/0023-several-sources.md).
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::BTreeSet;
 
 use controller_core::{
     Controller, Inputs, ReconcileResult,
@@ -18,10 +15,10 @@ use model::{CommitId, Key, Object, ObjectError, Problem, Timestamp};
 use render::PruneOptions;
 use state::{Change, Command, Expect, Op, Part, View};
 
+pub use crate::unit_tip::{SourceDirectory, Tip};
 use crate::{
-    candidate::Candidate, deferred_deletion, deletion, deletion::Consequences,
-    failure::RETRY_TRAILER, freeze, siblings::Siblings, source_order, source_policy, unit_settings,
-    unit_settings::UnitSettings,
+    candidate::Candidate, deletion, deletion::Consequences, failure::RETRY_TRAILER, freeze,
+    source_order, source_policy, unit_settings,
 };
 
 /// Maximum number of units of one source. Each unit is an object with commits of its own, and all
@@ -32,79 +29,11 @@ pub const UNITS_MAX: usize = 2_000;
 /// to them.
 const FINALIZER: &str = "mainstay.io/unit";
 
-/// Maximum number of objects that one Raft log entry deletes: the longest key has 750 bytes, and an
-/// entry may have 1 MiB.
-const DELETES_MAX: usize = 1_000;
-
 /// Updates the specs of units to those that their source sets.
 pub const CONTROLLER: Controller =
     Controller { name: "unit-controller", affected, all, reconcile: follow };
 
-/// The content of one directory of a source.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SourceDirectory {
-    /// Whether the directory has a manifest.
-    pub is_used: bool,
-    /// The directories with a kustomization: this directory or directories inside it.
-    pub built: BTreeSet<String>,
-    /// The paths that the kustomizations of the directory name.
-    pub names: BTreeSet<String>,
-    /// The settings of its unit.
-    pub settings: UnitSettings,
-}
-
-/// The files and directories directly in the path of a source, in one commit.
-#[derive(Clone, Debug)]
-pub struct Tip {
-    /// The id of the commit.
-    pub commit: CommitId,
-    /// The directories in the path, by name.
-    pub folders: BTreeMap<String, Arc<SourceDirectory>>,
-    /// The paths of manifests outside these directories.
-    pub beside: Vec<String>,
-    /// The trailers of the commit's message.
-    pub trailers: Vec<(String, String)>,
-    /// The files that cannot be used.
-    pub problems: Vec<Problem>,
-}
-
 impl Tip {
-    /// The directories that are units: those with manifests, except for directories that the
-    /// kustomizations of other directories use.
-    pub fn units(&self) -> BTreeSet<&str> {
-        let built = |(name, folder): (&'_ String, &'_ Arc<SourceDirectory>)| {
-            folder.built.iter().map(|path| (path.clone(), name.clone())).collect::<Vec<_>>()
-        };
-        let holders: BTreeMap<String, String> = self.folders.iter().flat_map(built).collect();
-        let bases = |name: &str| -> BTreeSet<&str> {
-            let named = self.folders.get(name).into_iter().flat_map(|folder| &folder.names);
-            let holders = named.filter_map(|path| holders.get(path)).map(String::as_str);
-            let found: BTreeSet<&str> = holders.filter(|holder| *holder != name).collect();
-            found
-                .into_iter()
-                .filter_map(|base| Some(self.folders.get_key_value(base)?.0.as_str()))
-                .collect()
-        };
-        let names = || self.folders.keys().map(String::as_str);
-        let named: BTreeSet<&str> = names().flat_map(bases).collect();
-        // The search starts at directories that no other directory names, so that two directories
-        // that name each other are not both left out silently.
-        let mut next: Vec<&str> = names().filter(|name| !named.contains(name)).collect();
-        let mut reached = BTreeSet::new();
-        while let Some(name) = next.pop() {
-            next.extend(bases(name).into_iter().filter(|base| reached.insert(*base)));
-        }
-        let used = self.folders.iter().filter(|(_, folder)| folder.is_used);
-        used.map(|(name, _)| name.as_str()).filter(|name| !reached.contains(name)).collect()
-    }
-
-    /// The problem of the settings of the unit with this spec.
-    pub fn settings_problem(&self, unit: &kinds::GitSourceSpec) -> Option<Problem> {
-        let folder = unit.path.rsplit('/').next().unwrap_or_default();
-        self.folders.get(folder).filter(|found| found.settings != UnitSettings::default())?;
-        unit_settings::dependencies(self, &self.units(), folder).err()
-    }
-
     /// Whether the commit message requests re-evaluation of rejected, held or failed commits.
     pub fn requests_revalidation(&self) -> bool {
         let asks = |key: &str| {
@@ -123,7 +52,10 @@ pub fn of<'a>(
     owned(view, source).filter(|(object, _)| !object.is_terminating())
 }
 
-fn owned<'a>(view: &'a View, source: &'a str) -> impl Iterator<Item = (&'a Object, &'a GitSource)> {
+pub(crate) fn owned<'a>(
+    view: &'a View,
+    source: &'a str,
+) -> impl Iterator<Item = (&'a Object, &'a GitSource)> {
     let object = view.object(&Key::of::<GitSource>("", source));
     let owned = object.into_iter().flat_map(|object| view.dependents_of(object.uid()));
     owned
@@ -344,54 +276,14 @@ fn guard(
 }
 
 /// The objects of a unit, without those that are marked to stay.
-fn pruned(view: &View, unit: &str) -> Vec<Key> {
+pub(crate) fn pruned(view: &View, unit: &str) -> Vec<Key> {
     let keeps = |key: &Key| view.object(key).is_some_and(|o| kinds::order(o).keep);
     let held = view.origins_in(unit).map(|(key, _)| key).filter(|key| !keeps(key));
     held.cloned().collect()
 }
 
-/// The next command that deletes a removed unit of a source, or objects that it still owns. The
-/// unit stays while its objects may move to a sibling.
-pub fn finish(
-    view: &View,
-    source: &str,
-    siblings: &Siblings,
-) -> Result<Option<Command>, ObjectError> {
-    for (object, unit) in owned(view, source).filter(|(object, _)| object.is_terminating()) {
-        let name = object.key().name.as_str();
-        let removed_at = unit.status.last_fetch_at.unwrap_or_default();
-        let deferred = Vec::from_iter(deferred_deletion::open(view, name));
-        let since = deferred_deletion::pending_since(view, name, removed_at);
-        let since = deferred.iter().map(|(_, at)| *at).fold(since, i64::min);
-        let mut keys = if unit.spec.prune.disabled { Vec::new() } else { pruned(view, name) };
-        keys.extend(deferred.iter().map(|(object, _)| object.key().clone()));
-        keys.retain(|key| view.object(key).is_some_and(|object| !object.is_terminating()));
-        if siblings.is_syncing(name)
-            || !keys.is_empty() && siblings.unrendered(name, since).is_some()
-        {
-            continue;
-        }
-        let (moving, mut gone): (Vec<_>, Vec<_>) =
-            keys.into_iter().partition(|key| siblings.declares(key));
-        // Deleting a namespace or a definition would delete the objects that move.
-        gone.retain(|key| moving.is_empty() || !key.namespace.is_empty());
-        render::apply_order(&mut gone);
-        let delete =
-            |key: &Key| Op::Delete { key: key.clone(), uid: String::new(), grace_seconds: None };
-        let mut ops: Vec<Op> = gone.iter().rev().take(DELETES_MAX).map(delete).collect();
-        if moving.is_empty() && gone.len() <= DELETES_MAX {
-            // After the unit is deleted, its objects belong to no source, and are then deleted.
-            ops.insert(0, release(object)?);
-        }
-        if !ops.is_empty() {
-            return Ok(Some(Command::Write(ops)));
-        }
-    }
-    Ok(None)
-}
-
 /// Removes the finalizer from a unit.
-fn release(object: &Object) -> Result<Op, ObjectError> {
+pub(crate) fn release(object: &Object) -> Result<Op, ObjectError> {
     let mut unit = object.view::<GitSource>().cloned().unwrap_or_default();
     unit.metadata.finalizers = None;
     put(&unit, Expect::At(object.revision()))

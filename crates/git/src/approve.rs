@@ -7,6 +7,7 @@ use model::CommitId;
 use super::{
     commit::{Message, Person},
     error::{Error, Result},
+    mirror::find_commit,
     mirror::{Mirror, commit_id},
     publish::{BuildStep, Pushed},
     status::commit,
@@ -34,5 +35,35 @@ impl Mirror {
             commit(repo, Some(tip), tree, message, &author, &committer, self.key.as_ref())
                 .map(BuildStep::Commit)
         })
+    }
+
+    /// Pushes the same commit to a new branch, from which someone can merge it. An existing branch
+    /// is left unchanged.
+    pub fn propose_approval(
+        &self,
+        branch: &str,
+        newest: &CommitId,
+        message: &Message,
+        people: [&Person; 2],
+        within: Duration,
+    ) -> Result<()> {
+        let (author, committer) = (people[0].signature()?, people[1].signature()?);
+        let pushed = self.publish(&format!("refs/heads/{branch}"), within, |repo, tip| {
+            if let Some(there) = tip {
+                return Ok(BuildStep::Already(there));
+            }
+            let parent = find_commit(repo, newest)?;
+            commit(
+                repo,
+                Some(parent.id()),
+                parent.tree_id(),
+                message,
+                &author,
+                &committer,
+                self.key.as_ref(),
+            )
+            .map(BuildStep::Commit)
+        });
+        pushed.map(drop)
     }
 }

@@ -401,7 +401,7 @@ impl UnitScheduler {
 
     /// The next deletion, or else the record that all units have evaluated the tip.
     fn command(&self, view: &View, siblings: &Siblings) -> Result<Option<Command>, ObjectError> {
-        let deletion = units::finish(view, &self.source, siblings)?;
+        let deletion = delivery::unit_removal::next(view, &self.source, siblings)?;
         if let Some(command) =
             deletion.or_else(|| deferred_deletion::next(view, &self.source, siblings))
         {

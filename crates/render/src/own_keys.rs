@@ -36,12 +36,13 @@ const WORKLOADS: [&str; 8] = [
 ];
 
 /// The keys that users set.
-const KEYS: [OwnKey; 16] = [
+const KEYS: [OwnKey; 17] = [
     annotation("allow-downgrade", &WORKLOADS, &["true", "false"]),
     annotation("allowed-external-ips", &["Namespace"], &[]),
     annotation("canary", &["Deployment"], &[]),
     annotation("depends-on", &[], &[]),
     annotation("existing-data", &["PersistentVolumeClaim"], &["use", "ignore"]),
+    annotation("hand-over-to", &[], &[]),
     annotation("hook", &[], &[]),
     annotation("hook-delete-policy", &["Job", "Pod"], &[]),
     annotation("hook-scope", &["Job", "Pod"], &[]),

@@ -356,7 +356,12 @@ pub fn commit_note(found: &Commit) -> String {
     for decision in status.canary.iter().flat_map(|canary| &canary.decisions) {
         text += &format!("{} {decision}\n", moment(decision.at));
     }
-    list(&mut text, "Problems", &status.problems);
+    // The message of a waiting commit has its first problem.
+    list(
+        &mut text,
+        "Problems",
+        status.problems.get(usize::from(status.is_waiting())..).unwrap_or_default(),
+    );
     list(&mut text, "Warnings", &status.warnings);
     let evidence = status.failure.iter().flat_map(|failure| &failure.evidence);
     let evidence: String = evidence.map(|line| format!("- {line}\n")).collect();

@@ -10,7 +10,7 @@ use crate::{
     ApplicationState, Sample,
     cluster::{is_not_run, latest_of, running_of},
     history::state_word,
-    samples::{flag, number},
+    sample::{flag, number},
     source_state,
 };
 

@@ -1,7 +1,13 @@
 //! Container exits as fields, read from the sentences that events and failed commits store.
 
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::Event;
+use kinds::{CommitStatus, RolloutState};
+use model::CommitId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use state::View;
 
 /// A container that exited with an error.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -68,8 +74,36 @@ fn without_count(message: &str) -> &str {
     counted.filter(|(_, count)| count.parse::<u64>().is_ok()).map_or(message, |(text, _)| text)
 }
 
-/// Splits the evidence of a failed commit into its crashes, each once, and the lines that say more.
-pub(crate) fn split(evidence: &[String]) -> (Vec<Crash>, Vec<String>) {
+/// The crashes during the rollout of a commit, each once, and the further evidence of its failure.
+pub(crate) fn of_commit(
+    view: &View,
+    source: &str,
+    id: &CommitId,
+    status: &CommitStatus,
+) -> (Vec<Crash>, Vec<String>) {
+    if let Some(failure) = &status.failure {
+        return split(&failure.evidence);
+    }
+    let state = status.rollout.as_ref().map(|rollout| rollout.state);
+    if !matches!(state, Some(RolloutState::Progressing | RolloutState::Failed)) {
+        return Default::default();
+    }
+    let changed = view.origins_in(source).filter(|(_, origin)| origin.rollouts.last() == Some(id));
+    let pods = changed
+        .filter_map(|(key, _)| view.object(key))
+        .flat_map(|workload| health::pods_of(view, workload));
+    let (namespaces, uids): (BTreeSet<&str>, BTreeSet<&str>) =
+        pods.map(|pod| (pod.key().namespace.as_str(), pod.uid())).unzip();
+    let events = namespaces.into_iter().flat_map(|namespace| view.list::<Event>(Some(namespace)));
+    let lines = events.filter_map(|(_, event)| {
+        let pod = &event.involved_object;
+        uids.get(pod.uid.as_deref()?).filter(|_| event.reason.as_deref() == Some("Crashed"))?;
+        Some(format!("pod {}: Crashed: {}", pod.name.as_deref()?, event.message.as_deref()?))
+    });
+    (split(&Vec::from_iter(lines)).0, Vec::new())
+}
+
+fn split(evidence: &[String]) -> (Vec<Crash>, Vec<String>) {
     let (mut crashes, mut others) = (Vec::<Crash>::new(), Vec::new());
     for line in evidence {
         match Crash::of_evidence(line) {

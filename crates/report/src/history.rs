@@ -72,7 +72,7 @@ pub struct CommitLine {
     /// Whether the commit is the latest of its source, and `mainstay approve` would apply it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub can_approve: bool,
-    /// The containers that crashed during a failed rollout.
+    /// The containers that crashed during the rollout.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crashes: Vec<Crash>,
     /// The lines of the failure's evidence that are not about these crashes.
@@ -93,7 +93,7 @@ pub fn history(view: &View, source: &str) -> Vec<CommitLine> {
         view.get::<GitSource>("", source).and_then(|one| one.status.observed_commit.as_deref());
     let line = |(id, commit): (CommitId, &Commit)| CommitLine {
         can_approve: latest == Some(id.as_str()) && commit.status.awaits_approval(),
-        ..line(&id, commit, running == Some(&id))
+        ..line(view, source, &id, commit, running == Some(&id))
     };
     commits.into_iter().map(line).collect()
 }
@@ -111,15 +111,11 @@ pub fn state_word(state: CommitState) -> &'static str {
     }
 }
 
-fn line(id: &CommitId, commit: &Commit, running: bool) -> CommitLine {
+fn line(view: &View, source: &str, id: &CommitId, commit: &Commit, running: bool) -> CommitLine {
     let (spec, status) = (&commit.spec, &commit.status);
     let timings = &status.timings;
     let healthy = timings.healthy_at.zip(timings.admitted_at).map(|(end, start)| end - start);
-    let (crashes, other_evidence) = status
-        .failure
-        .as_ref()
-        .map(|failure| crashes::split(&failure.evidence))
-        .unwrap_or_default();
+    let (crashes, other_evidence) = crashes::of_commit(view, source, id, status);
     CommitLine {
         running,
         crashes,

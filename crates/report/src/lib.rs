@@ -46,6 +46,7 @@ mod rebalance;
 pub mod releases;
 mod rollbacks;
 mod runs;
+mod sample;
 mod samples;
 mod security;
 mod source_state;
@@ -88,7 +89,8 @@ pub use plan_text::{
     NOTE_BYTES_MAX, is_note_of, plan_note, plan_text, unmergeable, verdict_of_note,
 };
 pub use rebalance::{MoveLine, ObstacleLine, RebalanceReport};
-pub use samples::{Sample, Spread, samples};
+pub use sample::{Sample, Spread};
+pub use samples::samples;
 pub use security::{SecurityLine, security, tenant_security};
 pub use source_state::{ApplicationState, SourceState, source_state};
 pub use steps::{CommitStep, StepState};

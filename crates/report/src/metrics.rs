@@ -802,7 +802,7 @@ pub const METRICS: &[Metric] = &[
         Gauge,
         "mainstay_commit_reverted_timestamp_seconds",
         &["source", "commit", "reason"],
-        "When a commit was rolled back after its rollout failed, in seconds since the Unix epoch",
+        "When the rollout of a commit that is rolled back failed, in seconds since the Unix epoch",
     ),
     of(
         State,

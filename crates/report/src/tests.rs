@@ -82,6 +82,9 @@ fn status_shows_commit_state_counts_and_nodes_and_hides_credentials() {
             status: 'True'
             reason: Fetched
             since: 2026-11-21T00:00:00Z
+          state: Healthy
+          latestCommit: 9f8e7d6000000000000000000000000000000001
+          appliedCommit: 9f8e7d6000000000000000000000000000000001
         revision: 18
         log:
           server: a
@@ -466,18 +469,28 @@ fn why_traces_a_container_to_its_commit_and_author() {
         - what: Pod
           name: shop/web-1-0
           says: Running on n1
+          state: Running
+          pod:
+            name: web-1-0
+            node: n1
+            state: Running
+            ready: true
+            restarts: 0
         - what: ReplicaSet
           name: shop/web-1
           says: 2/2 Complete
+          state: Complete
         - what: Deployment
           name: shop/web
           says: 2/2 Complete
+          state: Complete
         - what: file
           name: apps/web.yaml:1
           says: defines Deployment shop/web
         - what: commit
           name: 9f8e7d6
           says: '“web: change 9” by Ada <ada@example.org>, Healthy'
+          source: main
     "#]]
     .assert_eq(&yaml(&steps));
     assert_eq!(why(cluster.state.view(), &key("Pod/shop/none"), &none), None);
@@ -581,6 +594,13 @@ fn why_lists_per_node_reasons_for_a_pending_pod() {
         - what: Pod
           name: shop/web-1-9
           says: 'Pending: 0/1 nodes are available: 1 Insufficient cpu.'
+          state: Pending
+          pod:
+            name: web-1-9
+            state: Pending
+            message: '0/1 nodes are available: 1 Insufficient cpu.'
+            ready: false
+            restarts: 0
         - what: node
           name: n1
           says: Insufficient cpu
@@ -590,15 +610,18 @@ fn why_lists_per_node_reasons_for_a_pending_pod() {
         - what: ReplicaSet
           name: shop/web-1
           says: 2/2 Complete
+          state: Complete
         - what: Deployment
           name: shop/web
           says: 2/2 Complete
+          state: Complete
         - what: file
           name: apps/web.yaml:1
           says: defines Deployment shop/web
         - what: commit
           name: 9f8e7d6
           says: '“web: change 9” by Ada <ada@example.org>, Healthy'
+          source: main
     "#]]
     .assert_eq(&yaml(&steps));
 }

@@ -126,8 +126,18 @@ pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -
 /// The crashes during the rollout of the commit that decided a report.
 fn crashes_of(view: &View, commit: &CommitName, report: &WaitReport) -> Vec<Crash> {
     let by = report.by.as_deref().and_then(CommitId::parse);
-    let failure = by.and_then(|by| view.commit_of(&commit.source, &by)?.status.failure.as_ref());
-    failure.map(|failure| crashes::split(&failure.evidence).0).unwrap_or_default()
+    let crashes = |by| {
+        Some(
+            crashes::of_commit(
+                view,
+                &commit.source,
+                &by,
+                &view.commit_of(&commit.source, &by)?.status,
+            )
+            .0,
+        )
+    };
+    by.and_then(crashes).unwrap_or_default()
 }
 
 /// A workload of a source that is down, and was not before the applied commit.

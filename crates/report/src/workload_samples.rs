@@ -12,7 +12,7 @@ use k8s_openapi::{
 use model::{Object, Quantity, Timestamp};
 use state::View;
 
-use super::samples::{Sample, flag, number};
+use super::sample::{Sample, flag, number};
 
 /// Adds the samples of all objects of these kinds.
 pub(super) fn add(view: &View, out: &mut Vec<Sample>) {

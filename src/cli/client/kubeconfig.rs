@@ -224,7 +224,7 @@ mod tests {
         let second = json!({
             "current-context": "b", "contexts": [context("a", "other"), context("b", "bank")],
             "clusters": [{ "name": "c", "cluster": cluster }],
-            "users": [{ "name": "u", "user": { "auth-provider": { "config": { "id-token": "t" } } } }],
+            "users": [{ "name": "u", "user": { "auth-provider": { "name": "oidc", "config": { "id-token": "t" } } } }],
         });
         std::fs::create_dir(dir.join("more")).unwrap();
         let ca = KeyFiles::new(dir.join("pki")).ca_certificate().unwrap();

@@ -282,10 +282,7 @@ pub(crate) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<J
         "for kubectl:         export KUBECONFIG={}",
         dir.join("kubeconfig").display()
     ));
-    output::say(&format!(
-        "for other users:     mainstay kubeconfig --user NAME --server https://{}",
-        parts.server
-    ));
+    output::say("for other users:     mainstay kubeconfig --user NAME");
     if detach {
         let args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.into()];
         return background::detach(dir, "server.log", &args).map(|()| parts);

@@ -133,7 +133,7 @@ fn sources(all: &[SourceSummary]) -> String {
             Some(parent) if all.iter().any(|other| other.name == *parent) => {
                 format!("unit of {parent}")
             }
-            _ => format!("{} {}", source.url, source.reference),
+            _ => format!("{} ({})", source.url, source.reference.trim_start_matches("its ")),
         };
         vec![
             source.name.clone(),
@@ -170,6 +170,8 @@ fn source_notes(source: &SourceSummary, all: &[SourceSummary]) -> Vec<String> {
         ApplicationState::Unreachable => all.iter().any(|other| {
             Some(&other.name) == source.parent.as_ref() && other.current.message == *message
         }),
+        // Its units have notes of their own.
+        _ if reason == "UnitsNotReady" => true,
         _ => source.name == MAIN_SOURCE,
     };
     let own = (!is_explained).then_some((reason, message));

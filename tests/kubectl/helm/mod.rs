@@ -230,12 +230,12 @@ impl Cluster {
         self.push(&[("app/values.yaml", values)])
     }
 
-    /// Waits until the commit of the work tree is applied or rejected.
+    /// Waits until the commit of the work tree is applied, rejected or waiting.
     fn verdict(&self) -> Result<(), String> {
         let commit = format!("commit {}", git(&self.world.work(), &["rev-parse", "HEAD"]).trim());
         self.world.until("the commit is read", || !self.get(&commit, ".status.state").is_empty());
         match self.get(&commit, ".status.state").as_str() {
-            "Refused" => Err(self.get(&commit, ".status.message")),
+            "Refused" | "Held" => Err(self.get(&commit, ".status.message")),
             _ => Ok(()),
         }
     }

@@ -153,7 +153,7 @@ fn rebuild_skips_a_dead_webhook_only_for_the_commit_that_a_source_had_applied() 
     commit("unreviewed");
     let rebuilt = cluster.rebuild(&cluster.key());
     rebuilt.world.until("the new commit waits", || {
-        rebuilt.get("gitsource team", ".status.conditions").contains("WebhookFailed")
+        rebuilt.get("gitsource team", ".status.conditions").contains("WaitingForWebhook")
     });
     assert!(!has(&rebuilt));
 }

@@ -1,8 +1,10 @@
 //! The parts of authorization that other layers use: the public paths and the decision.
 
+/// The path for sign-ins to the web UI.
+pub(crate) const LOGIN_PATH: &str = "/mainstay/v1/login";
+
 /// Paths that need no user: health, version, and hooks, whose signature the server checks.
-const OPEN: [&str; 6] =
-    ["/healthz", "/livez", "/readyz", "/version", "/hooks/git", crate::login::PATH];
+const OPEN: [&str; 6] = ["/healthz", "/livez", "/readyz", "/version", "/hooks/git", LOGIN_PATH];
 
 /// Whether a path allows unauthenticated requests.
 pub(crate) fn is_open(path: &str) -> bool {

@@ -23,7 +23,7 @@ use axum::{
 };
 use state::View;
 
-pub(super) use decision::{Decision, is_open};
+pub(super) use decision::{Decision, LOGIN_PATH, is_open};
 pub(super) use escalation::may_grant;
 pub(super) use verbs::{
     can_act, can_plan, can_read_files, can_roll_back_all, can_see_application, can_see_source,

@@ -122,5 +122,5 @@ pub(crate) fn is_health(info: &RequestInfo) -> bool {
     matches!(info.verb, "get" | "head")
         && authz::is_open(&info.path)
         && !info.path.starts_with("/hooks")
-        && !info.path.starts_with(crate::login::PATH)
+        && !info.path.starts_with(authz::LOGIN_PATH)
 }

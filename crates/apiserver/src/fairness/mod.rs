@@ -5,14 +5,14 @@
 //! seats, which its users get round-robin ([`seats`]); a request without a seat waits briefly.
 //! Watches and streams take no seats: they have their own limits and keep their slot until they
 //! end. Git webhooks and sign-ins need no user and have their own [`budget`], and a tenant's
-//! [`previews`] have a budget of time. Not here: authorization.
+//! previews have a [`time_budget`]. Not here: authorization.
 
 mod budget;
 mod lanes;
-pub(crate) mod previews;
 mod seats;
 #[cfg(test)]
 mod tests;
+pub(crate) mod time_budget;
 
 use std::{
     net::IpAddr,
@@ -68,7 +68,7 @@ pub(super) struct Shares {
     streams: Arc<Line>,
     hooks: Mutex<Budgets>,
     logins: Mutex<Budgets>,
-    previews: Mutex<previews::Accounts>,
+    pub(crate) previews: Mutex<time_budget::Accounts>,
     wait: Duration,
 }
 

@@ -118,7 +118,7 @@ pub(super) async fn preview(
     states: impl FnOnce() -> [Option<Value>; 2],
 ) -> Result<(), Failure> {
     let Some(slot) = &ask.draft else { return Ok(()) };
-    let _turn = crate::fairness::previews::turn(api, &ask.user).await?;
+    let _turn = crate::previews::turn(api, &ask.user).await?;
     let manifests = states().map(|state| state.map(kinds::as_manifest));
     let draft = |request: WriteRequest| async move {
         let is_change = request.before.is_some();

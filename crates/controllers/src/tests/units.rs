@@ -86,7 +86,7 @@ fn look(world: &mut World, tip: &Tip) -> String {
 /// Carries out the deletions that the pending units allow.
 fn finish(world: &mut World, siblings: &Siblings) {
     let next = |view: &state::View| {
-        units::finish(view, "team", siblings)
+        delivery::unit_removal::next(view, "team", siblings)
             .unwrap()
             .or(deferred_deletion::next(view, "team", siblings))
     };

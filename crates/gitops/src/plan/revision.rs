@@ -82,6 +82,14 @@ impl SourceSync {
         matches!(answer.await, Ok(Ok(true)))
     }
 
+    /// Whether a commit contains the applied one.
+    pub(crate) async fn is_applied_in(&self, tip: &CommitId) -> bool {
+        match self.applied_commit(&self.store.view()) {
+            Some(applied) => self.contains(tip.clone(), applied).await,
+            None => false,
+        }
+    }
+
     /// The commit for a user's input: a full id, an abbreviation, or a branch or tag of the remote.
     pub async fn resolve(&self, revision: String) -> Result<CommitId, Failure> {
         let mirror = self.mirror.clone();

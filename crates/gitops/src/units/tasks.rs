@@ -124,7 +124,9 @@ impl UnitSync {
         let _lock = sync.commit_lock.lock().await;
         let Some(scan) = self.lock().scan.clone() else { return Ok(UnitOutcome::Recorded) };
         // A tip from before the unit's own push would undo it.
-        if sync.pushes.has_succeeded_since(scan.fetched_at) {
+        if sync.pushes.has_succeeded_since(scan.fetched_at)
+            && !sync.is_applied_in(&scan.tip.commit).await
+        {
             self.top.nudge().notify_one();
             return Ok(UnitOutcome::Recorded);
         }

@@ -5,6 +5,7 @@ use delivery::{approval, new_commits::SOURCE_TRAILER};
 use git::Message;
 use model::{CommitId, CommitName};
 
+use super::proposal::WRITE_BRANCHES;
 use crate::{
     clock,
     error::api_failure,
@@ -51,13 +52,18 @@ impl SourceSync {
             body: format!("This merges commit {tip}."),
             trailers: vec![("Via".to_owned(), via.to_owned())],
         };
-        let mirror = self.mirror.clone();
+        let (mirror, from) = (self.mirror.clone(), tip.clone());
         let push = move || {
-            mirror.promote(&tip, &message, &author, &status_writer::committer(), GIT_TIMEOUT)
+            mirror.promote(&from, &message, &author, &status_writer::committer(), GIT_TIMEOUT)
         };
         let pushed = tokio::task::spawn_blocking(push).await;
-        let pushed = pushed.map_err(|e| Failure::internal(e.to_string()))?;
-        Ok(pushed.map_err(|e| api_failure(&e))?.commit)
+        match pushed.map_err(|e| Failure::internal(e.to_string()))? {
+            Ok(pushed) => Ok(pushed.commit),
+            Err(error) if error.is_rejection() => {
+                Err(Failure::conflict(self.propose(&tip, &error).await))
+            }
+            Err(error) => Err(api_failure(&error)),
+        }
     }
 
     /// Approves the latest commit, if it is only waiting for approval.
@@ -90,11 +96,35 @@ impl SourceSync {
                 body: format!("{reason}\n\nThis approves commit {commit}."),
                 trailers,
             };
-            mirror.approve(&commit, &message, &author, &status_writer::committer(), GIT_TIMEOUT)
+            let committer = status_writer::committer();
+            match mirror.approve(&commit, &message, &author, &committer, GIT_TIMEOUT) {
+                Err(rejection @ git::Error::Rejected { .. }) => {
+                    let branch =
+                        format!("{WRITE_BRANCHES}approve-{}-{}", name.source, commit.short());
+                    match mirror.propose_approval(
+                        &branch,
+                        &commit,
+                        &message,
+                        [&author, &committer],
+                        GIT_TIMEOUT,
+                    ) {
+                        Ok(()) => Ok(Err((rejection, branch))),
+                        Err(_) => Err(rejection),
+                    }
+                }
+                result => result.map(Ok),
+            }
         };
         let pushed = tokio::task::spawn_blocking(push).await;
         let pushed = pushed.map_err(|e| Failure::internal(e.to_string()))?;
-        Ok(pushed.map_err(|e| api_failure(&e))?.commit)
+        pushed.map_err(|e| api_failure(&e))?.map(|pushed| pushed.commit).map_err(
+            |(rejection, branch)| {
+                Failure::conflict(format!(
+                    "{rejection}; the commit is not approved yet: {}",
+                    self.how_to_merge(&branch)
+                ))
+            },
+        )
     }
 }
 

@@ -79,9 +79,14 @@ impl SourceSync {
         commit: &CommitId,
         rejection: &git::Error,
     ) -> CommitFailure {
+        CommitFailure::Forbidden(self.propose(commit, rejection).await)
+    }
+
+    /// As [`propose_write`](Self::propose_write), but returns only the message.
+    pub(crate) async fn propose(&self, commit: &CommitId, rejection: &git::Error) -> String {
         if !matches!(rejection, git::Error::Rejected { .. }) {
             self.pushes.lock().denied_at = Some(Instant::now());
-            return CommitFailure::Forbidden(rejection.to_string());
+            return rejection.to_string();
         }
         let more = match self.push_write_branch(commit).await {
             Ok(Some(branch)) => {
@@ -96,7 +101,7 @@ impl SourceSync {
             }
             Err(error) => format!("; cannot push the change to another branch: {error}"),
         };
-        CommitFailure::Forbidden(format!("{rejection}{more}"))
+        format!("{rejection}{more}")
     }
 
     /// The branch is named after the files, so a repeated write finds its branch again.

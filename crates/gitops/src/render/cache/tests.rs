@@ -435,7 +435,8 @@ fn remote_base_is_pinned_at_first_fetch() {
     let problems = world.commit(&[("kustomization.yaml", over("v2", patch))]).problems;
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert_eq!((&*problems[0].file, problems[0].line), ("kustomization.yaml", 2));
-    assert_eq!(world.known().waits(), Some(&problems[0]));
+    let awaited = problems[0].clone().with_reason(model::ProblemReason::RepositoryUnavailable);
+    assert_eq!(world.known().waits(), Some(&awaited));
     fs::rename(&away, &lib).unwrap();
     let problems = world.commit(&[]).problems;
     assert!(problems[0].message.contains("tag \"v2\" does not exist"), "{problems:?}");
