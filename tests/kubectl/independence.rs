@@ -71,6 +71,13 @@ fn object_that_moves_to_a_waiting_unit_is_kept() {
     team.is("from", "two");
     team.waits_for("team-to", "waiting for a CustomResourceDefinition");
     assert_eq!(team.value("moved"), "one");
+    let status = run(&team.world, "status").1;
+    assert!(status.contains("team/moved") && status.contains("is not deleted yet"), "{status}");
+    let refusal = team
+        .world
+        .kubectl(0, "kubectl", &["label", "cm", "moved", "-n", "team", "a=b"])
+        .unwrap_err();
+    assert!(refusal.contains("is in the latest commit of unit team-to"), "{refusal}");
 
     team.world.pushes("crd.yaml", WIDGET_CRD);
     team.is("moved", "two");
@@ -120,4 +127,123 @@ fn commit_is_not_degraded_by_a_workload_that_it_left_alone() {
     // The source itself is not healthy.
     let (is_ok, text) = run(&team.world, "sync --source team");
     assert!(!is_ok && text.contains("is Degraded") && text.contains("team/web"), "{text}");
+}
+
+const CLAIM: &str = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, namespace: team}, \
+                     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}\n";
+
+fn claim(team: &Team) -> String {
+    let fields = r"jsonpath={.metadata.uid} {.metadata.annotations.mainstay\.io/source}";
+    team.get(0, &["pvc", "data", "-n", "team", "-o", fields])
+}
+
+/// Two healthy units, of which `from` also has a PVC.
+fn start_with_claim() -> Option<Team> {
+    let team = start()?;
+    team.writes("apps/from/map.yaml", &map("from", "team", "one"));
+    team.writes("apps/from/claim.yaml", CLAIM);
+    team.writes("apps/to/map.yaml", &map("to", "team", "one"));
+    team.pushes_all("two units");
+    team.world.pushes("team.yaml", &team.by_unit(", deadlineSeconds: 3"));
+    team.waits_for("team", "2 of 2 units are ready");
+    Some(team)
+}
+
+fn is_healthy(team: &Team, commit: &str) {
+    let (is_ok, text) = run(&team.world, &format!("wait {commit} --source team --timeout 100s"));
+    assert!(is_ok, "{text}");
+}
+
+#[test]
+fn claim_moves_between_units_and_with_its_directory_without_approval() {
+    let Some(team) = start_with_claim() else { return };
+    let uid = claim(&team).split(' ').next().unwrap().to_owned();
+
+    // The receiver cannot be rendered at first.
+    let base = team.world.work().join("../base");
+    team.writes("apps/from/claim.yaml", "");
+    team.writes("apps/to/claim.yaml", CLAIM);
+    team.writes(
+        "apps/to/kustomization.yaml",
+        &format!("resources: [map.yaml, claim.yaml, 'file://{}//web?ref=main']\n", base.display()),
+    );
+    team.pushes_all("the claim moves");
+    team.waits_for("team-from", "unit team-to is not rendered");
+    team.writes("apps/to/kustomization.yaml", "");
+    is_healthy(&team, &team.pushes_all("no base"));
+    team.waits_for("team", "2 of 2 units are ready");
+    assert_eq!(claim(&team), format!("{uid} team-to:apps/to/claim.yaml:1"));
+
+    git(&team.world.work().join("../team"), &["mv", "apps/to", "apps/renamed"]);
+    team.pushes_all("the directory is renamed");
+    team.world.until("the new unit has the claim", || {
+        claim(&team) == format!("{uid} team-renamed:apps/renamed/claim.yaml:1")
+    });
+    team.world.until("the source is healthy", || run(&team.world, "sync --source team").0);
+    assert_eq!(team.value("to"), "one");
+}
+
+#[test]
+fn deletion_in_a_unit_is_approved_after_other_units_have_pushed() {
+    let Some(team) = start_with_claim() else { return };
+    team.writes("apps/from/claim.yaml", "");
+    team.pushes_all("the claim goes");
+    team.waits_for("team-from", "the commit deletes PersistentVolumeClaim team/data");
+    team.writes("apps/to/map.yaml", &map("to", "team", "two"));
+    let other = team.pushes_all("another unit changes");
+    is_healthy(&team, &other);
+    let (is_ok, text) = run(&team.world, &format!("wait {other} --source team-from"));
+    assert!(!is_ok && text.contains("the commit deletes"), "{text}");
+
+    let (is_ok, text) = run(&team.world, "approve --source team-from --reason unused");
+
+    assert!(is_ok, "{text}");
+    team.world.until("the claim is deleted", || claim(&team).is_empty());
+}
+
+#[test]
+fn workload_that_moved_is_not_deleted_by_the_rollback_of_its_new_unit() {
+    let Some(team) = start_with_claim() else { return };
+    let web = stuck("team").trim_start_matches("---\n").to_owned();
+    team.writes(
+        "apps/from/web.yaml",
+        &web.replace("spec: {selector", "spec: {replicas: 0, selector"),
+    );
+    is_healthy(&team, &team.pushes_all("a workload"));
+
+    team.writes("apps/from/web.yaml", "");
+    team.writes(
+        "apps/to/web.yaml",
+        &web.replace("none", "bad").replace("spec: {selector", "spec: {replicas: 1, selector"),
+    );
+    team.pushes_all("it moves and fails");
+
+    team.world.until("the rollback is blocked", || {
+        run(&team.world, "status").1.contains("existed before the commit adopted it")
+    });
+    assert_eq!(team.get(0, &["deploy", "-n", "team", "-o", "name"]).trim(), "deployment.apps/web");
+}
+
+#[test]
+fn object_is_kept_if_it_was_added_to_a_waiting_unit_in_an_earlier_commit() {
+    let Some(team) = start_with_claim() else { return };
+    team.writes("apps/from/moved.yaml", &map("moved", "team", "one"));
+    is_healthy(&team, &team.pushes_all("an object"));
+    let before = uid(&team, "moved");
+    let missing = team.world.work().join("../base");
+    team.writes("apps/to/moved.yaml", &map("moved", "team", "two"));
+    team.writes(
+        "apps/to/kustomization.yaml",
+        &format!("resources: [moved.yaml, 'file://{}//web?ref=main']\n", missing.display()),
+    );
+    team.pushes_all("it is copied");
+    team.waits_for("team-to", "waiting for a repository");
+
+    team.writes("apps/from/moved.yaml", "");
+    is_healthy(&team, &team.pushes_all("the original is removed"));
+    team.writes("apps/to/kustomization.yaml", "");
+    team.pushes_all("no base");
+
+    team.is("moved", "two");
+    assert_eq!(uid(&team, "moved"), before);
 }

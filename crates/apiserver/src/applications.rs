@@ -106,7 +106,7 @@ async fn sync(
     Query(ApplicationQuery { source, .. }): Query<ApplicationQuery>,
 ) -> Result<Json<SyncReport>, Failure> {
     is_followed(&api.view(), &source)?;
-    let _turn = previews::turn(&api, &user).await?;
+    let _turn = previews::operation_turn(&api, &user).await?;
     api.backend.sync(source.clone()).await?;
     let report::SourceState { state, reason, message, latest_commit: commit, .. } =
         report::source_state(&api.view(), &source);

@@ -213,6 +213,9 @@ async fn wait(
         Some(name) => {
             NamespaceReports::new(view, name, |_| false).wait_on_main(&commit.id, carrier)
         }
+        None if by_unit(view, &commit.source).is_some() => {
+            report::wait_on_units(view, &commit, carrier)
+        }
         None if query.rollout => report::wait_on_rollout(view, &commit, carrier),
         None => report::wait_on(view, &commit, carrier),
     };
@@ -242,9 +245,16 @@ async fn wait(
     Ok(Json(last))
 }
 
+fn by_unit<'a>(view: &'a View, source: &str) -> Option<&'a kinds::GitSource> {
+    view.get::<kinds::GitSource>("", source).filter(|source| source.spec.is_by_unit())
+}
+
 /// The commit that brought `commit` into the cluster if it was not applied on its own: the oldest
 /// accepted commit that contains it.
 async fn admitted_with(api: &Api, view: &View, commit: &CommitName) -> Option<CommitName> {
+    if by_unit(view, &commit.source).is_some() {
+        return evaluated_with(api, view, commit).await;
+    }
     if view.commit(commit).is_some_and(|known| known.status.timings.admitted_at.is_some()) {
         return None;
     }
@@ -259,7 +269,25 @@ async fn admitted_with(api: &Api, view: &View, commit: &CommitName) -> Option<Co
         }
         oldest = Some(name);
     }
-    oldest
+    if oldest.is_some() || view.commit(commit).is_some() {
+        return oldest;
+    }
+    // A unit has no record of a commit that does not change it: its latest commit stands for that.
+    let unit = view.get::<kinds::GitSource>("", &commit.source)?;
+    evaluated_with(api, view, &CommitName::new(unit.parent()?, &commit.id)).await?;
+    Some(CommitName::new(
+        &commit.source,
+        &CommitId::parse(unit.status.observed_commit.as_deref()?)?,
+    ))
+}
+
+/// The commit that all units of a source have evaluated, if it contains `commit`.
+async fn evaluated_with(api: &Api, view: &View, commit: &CommitName) -> Option<CommitName> {
+    let status = &by_unit(view, &commit.source)?.status;
+    let id =
+        CommitId::parse(status.refused_commit.as_deref().or(status.admitted_commit.as_deref())?)?;
+    let evaluated = CommitName::new(&commit.source, &id);
+    api.backend.contains(evaluated.clone(), commit.id.clone()).await.then_some(evaluated)
 }
 
 #[derive(Deserialize)]
@@ -376,7 +404,7 @@ async fn rollback(
     let mut request =
         RollbackRequest { source, failed, revision, head, dry_run, user: user.name.clone() };
     // A rollback is urgent, and is never refused for the time that previews took.
-    let _turn = if dry_run { Some(previews::turn(&api, &user).await?) } else { None };
+    let _turn = if dry_run { Some(previews::operation_turn(&api, &user).await?) } else { None };
     if !dry_run && !authz::can_roll_back_all(&api.view(), &user) {
         let preview = RollbackRequest { dry_run: true, ..request.clone() };
         let preview = api.backend.rollback(preview).await?;

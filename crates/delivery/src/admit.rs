@@ -137,7 +137,7 @@ pub fn candidate(
             retained,
             is_unlimited: purpose == CommitPurpose::Rollback,
         };
-        pruning = deletion::prune(view, removal);
+        pruning = deletion::prune_unmoved(view, removal, || crate::moves::claimed_from(view, name));
     }
     let Pruning { mut deletes, left, retained, .. } = pruning;
     problems.extend(pruning.problems);

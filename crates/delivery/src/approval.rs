@@ -2,7 +2,7 @@
 //! freeze.
 
 use kinds::{CommitState, CommitStatus, GitSource};
-use model::{CommitName, Problem, ProblemReason};
+use model::{CommitId, CommitName, Problem, ProblemReason};
 use state::View;
 
 use crate::freeze;
@@ -24,6 +24,21 @@ pub fn of_commit(view: &View, name: &CommitName, reason: &str) -> Option<Option<
     let (state, problems) = (CommitState::Refused, source.status.problems.clone());
     is_latest
         .then(|| approval(&CommitStatus { state, problems, ..CommitStatus::default() }, reason))
+}
+
+/// The commit on which an approval is made. Later commits have not changed a unit whose latest
+/// commit is still the approved one.
+pub fn tip_for(view: &View, name: &CommitName) -> CommitId {
+    let unit = view
+        .get::<GitSource>("", &name.source)
+        .filter(|unit| unit.status.observed_commit.as_deref() == Some(name.id.as_str()));
+    let parent = unit.and_then(|unit| view.get::<GitSource>("", unit.parent()?));
+    let evaluated = parent
+        .map(|parent| &parent.status)
+        .filter(|status| status.admitted_commit == status.observed_commit);
+    evaluated
+        .and_then(|status| CommitId::parse(status.admitted_commit.as_deref()?))
+        .unwrap_or_else(|| name.id.clone())
 }
 
 /// The trailer of an empty commit that approves the commits below it; `None` if approval would not

@@ -160,6 +160,7 @@ pub(crate) fn status_of(view: &View, candidate: &Candidate) -> CommitStatus {
     }
     CommitStatus {
         before: Some(before).filter(|before| !before.is_empty()),
+        adopted: crate::moves::adopted(view, &candidate.spec.source, &candidate.wanted),
         counts: candidate.counts.clone(),
         warnings: candidate.warnings.clone(),
         deadline_seconds: candidate.deadline_seconds,

@@ -144,7 +144,7 @@ pub(crate) struct Pruning {
 }
 
 /// The objects that a commit no longer has, and what its source and its message allow.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Removal<'a> {
     /// The objects.
     pub(crate) keys: Vec<Key>,
@@ -164,8 +164,30 @@ pub(crate) struct Removal<'a> {
     pub(crate) is_unlimited: bool,
 }
 
+/// As [`prune`], but if that rejects the commit, the objects that `moved` returns only leave the
+/// source. They are never deleted later, since nobody has approved that.
+pub(crate) fn prune_unmoved(
+    view: &View,
+    removal: Removal<'_>,
+    moved: impl FnOnce() -> BTreeSet<Key>,
+) -> Pruning {
+    let mut rest = removal.clone();
+    let pruning = prune(view, removal);
+    if pruning.problems.is_empty() {
+        return pruning;
+    }
+    let moved = moved();
+    let moved = Vec::from_iter(rest.keys.extract_if(.., |key| moved.contains(key)));
+    if moved.is_empty() {
+        return pruning;
+    }
+    let mut pruning = prune(view, rest);
+    pruning.left.extend(moved);
+    pruning
+}
+
 /// Decides which of the removed objects are deleted.
-pub(crate) fn prune(view: &View, removal: Removal<'_>) -> Pruning {
+fn prune(view: &View, removal: Removal<'_>) -> Pruning {
     let Removal { mut keys, owned, remaining, trailers, spec, .. } = removal;
     let mut pruning = Pruning::default();
     let is_marked = |key: &mut Key| view.object(key).is_some_and(|o| kinds::order(o).keep);

@@ -36,6 +36,7 @@ pub mod hook;
 mod hook_selection;
 mod host_fault;
 mod ingress_class;
+pub mod moves;
 mod network_plugin;
 pub mod new_commits;
 pub mod notices;

@@ -1,8 +1,8 @@
 //! What a unit needs from the other units of its source.
 //!
 //! Units sync independently, with three exceptions. A unit waits for the units that it depends on.
-//! It is not rejected for a namespace or an object that a sibling may be about to provide. And its
-//! deletions are [deferred](crate::deferred_deletion) while the objects may have moved.
+//! It is not rejected for what a sibling may be about to provide or to [adopt](crate::moves). And
+//! its deletions are [deferred](crate::deferred_deletion) while the objects may have moved.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,10 +14,14 @@ use model::{CommitId, Key, Problem, ProblemReason};
 use state::View;
 
 use crate::{
-    admit,
+    admit, approval,
     candidate::{Candidate, changes_nothing},
     deferred_deletion, source_order,
 };
+
+/// How long before its removal from one unit an object may have been added to another. A unit that
+/// has been stuck for longer does not hold up new deletions.
+const MOVE_MS_MAX: i64 = 24 * 3600 * 1000;
 
 /// A unit whose latest files are not applied.
 #[derive(Clone, Debug, Default)]
@@ -53,9 +57,10 @@ impl Siblings {
     }
 
     /// A sibling to which objects may have moved that left `unit` at the time `since`: it has
-    /// changed since then, and is not rendered.
+    /// changed since shortly before, and is not rendered.
     pub(crate) fn unrendered<'a>(&'a self, unit: &'a str, since: i64) -> Option<&'a str> {
-        let has_changed = |other: &PendingUnit| other.is_syncing || other.seen_at >= Some(since);
+        let has_changed =
+            |other: &PendingUnit| other.is_syncing || other.seen_at >= Some(since - MOVE_MS_MAX);
         let mut others = self.of(unit);
         others
             .find(|(_, other)| other.declared.is_none() && has_changed(other))
@@ -90,6 +95,7 @@ pub fn may_solve(problem: &Problem) -> bool {
             | ProblemReason::ManagedByOtherSource
             | ProblemReason::DefinitionNotFound
             | ProblemReason::CredentialMissing
+            | ProblemReason::UnapprovedDeletion
             | ProblemReason::UnitPending
             | ProblemReason::DependencyNotReady
     )
@@ -133,11 +139,34 @@ pub fn coordinate(
     }
     if candidate.awaited.is_none()
         && candidate.problems.iter().all(may_solve)
-        && let Some(other) = siblings.syncing(&unit)
+        && let Some(message) = awaited_sibling(view, candidate, siblings)
     {
-        let message = format!("unit {other} may provide what this commit lacks");
         wait(candidate, ProblemReason::UnitPending, message);
     }
+}
+
+/// The sibling that may solve the problems of a candidate, in a sentence.
+fn awaited_sibling(view: &View, candidate: &Candidate, siblings: &Siblings) -> Option<String> {
+    let unit = candidate.spec.source.as_str();
+    if candidate.problems.iter().all(approval::is_deletion) {
+        let since = deferred_deletion::pending_since(view, unit, candidate.seen_at.0);
+        return siblings.unrendered(unit, since).map(may_have_objects);
+    }
+    let moving = candidate.wanted.iter().find_map(|desired| {
+        let key = desired.object.key();
+        let owner = view
+            .origin(key)
+            .map(|origin| origin.source.as_str())
+            .filter(|owner| *owner != unit && siblings.0.contains_key(*owner))?;
+        Some(format!("unit {owner} still has {key}, and its latest commit is not applied"))
+    });
+    moving.or_else(|| {
+        Some(format!("unit {} may provide what this commit lacks", siblings.syncing(unit)?))
+    })
+}
+
+fn may_have_objects(other: &str) -> String {
+    format!("unit {other} is not rendered, and may have objects that this commit deletes")
 }
 
 fn defer_deletions(view: &View, candidate: &mut Candidate, siblings: &Siblings) {
@@ -156,9 +185,7 @@ fn defer_deletions(view: &View, candidate: &mut Candidate, siblings: &Siblings) 
     if candidate.deferred.len() > deferred_deletion::OBJECTS_MAX
         || !admit::trial(view, candidate).is_empty()
     {
-        let message =
-            format!("unit {other} is not rendered, and may have objects that this commit deletes");
-        wait(candidate, ProblemReason::UnitPending, message);
+        wait(candidate, ProblemReason::UnitPending, may_have_objects(other));
     }
 }
 

@@ -63,13 +63,12 @@ pub(crate) fn is_news(view: &View, name: &str, tip: &CommitId, now: Timestamp) -
         return !freeze::still_holds(view, hold, judged.revision, now);
     }
     if refused_commit.as_deref() == Some(tip.as_str()) {
+        let (problems, at) = (&source.status.problems, model::Revision(judged.revision));
+        let is_deletion =
+            |problem: &Problem| problem.reason() == model::ProblemReason::UnapprovedDeletion;
         return source.spec.service_account.is_some() && rbac::newest(view).0 > judged.revision
-            || crate::handover::is_offered(
-                view,
-                name,
-                &source.status.problems,
-                model::Revision(judged.revision),
-            );
+            || crate::handover::is_offered(view, name, problems, at)
+            || problems.iter().any(is_deletion) && crate::moves::is_claimed_since(view, name, at);
     }
     refused_commit.is_some() || head != Some(tip)
 }

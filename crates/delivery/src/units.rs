@@ -29,6 +29,9 @@ pub const UNITS_MAX: usize = 2_000;
 /// to them.
 const FINALIZER: &str = "mainstay.io/unit";
 
+/// The annotation of a removed unit with the objects that it must not delete, one path per line.
+const KEPT: &str = "mainstay.io/moved-objects";
+
 /// Updates the specs of units to those that their source sets.
 pub const CONTROLLER: Controller =
     Controller { name: "unit-controller", affected, all, reconcile: follow };
@@ -148,16 +151,20 @@ pub fn plan(
             None => gone.push(unit),
         }
     }
-    match guard(view, source, &parent.spec.prune, &gone, &tip.trailers) {
-        Ok(()) => {
-            for name in gone.iter().map(|unit| unit.key().name.as_str()) {
-                let marks =
-                    crate::storage::deletion::marks(view, name, &tip.commit, pruned(view, name));
-                planned.commands.extend(marks);
+    match kept_objects(view, source, &parent.spec.prune, &gone, &tip.trailers) {
+        Ok(kept) => {
+            for unit in gone {
+                let name = unit.key().name.as_str();
+                let (kept, deleted): (Vec<_>, Vec<_>) =
+                    pruned(view, name).into_iter().partition(|key| kept.contains(key));
+                planned.commands.extend(crate::storage::deletion::marks(
+                    view,
+                    name,
+                    &tip.commit,
+                    deleted,
+                ));
+                planned.commands.push(end(unit, &tip.commit, seen_at, &kept)?);
             }
-            let ends: Result<Vec<_>, _> =
-                gone.into_iter().map(|unit| end(unit, &tip.commit, seen_at)).collect();
-            planned.commands.extend(ends?);
         }
         Err(found) => planned.problems.push(found),
     }
@@ -231,14 +238,43 @@ fn followed(live: &Object, wanted: &GitSource) -> Result<Option<Op>, ObjectError
 
 /// Deletes a unit whose directory no longer exists. The finalizer keeps it, so that other units can
 /// take over its objects; the unit is no longer synced.
-fn end(live: &Object, tip: &CommitId, seen_at: Timestamp) -> Result<Command, ObjectError> {
+fn end(
+    live: &Object,
+    tip: &CommitId,
+    seen_at: Timestamp,
+    kept: &[Key],
+) -> Result<Command, ObjectError> {
     let mut unit = live.view::<GitSource>().cloned().unwrap_or_default();
     unit.status.observe(tip, seen_at);
     let observed = Op::Put { object: Object::of(&unit)?, expect: Expect::Any, part: Part::Status };
     unit.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
+    if !kept.is_empty() {
+        let paths = Vec::from_iter(kept.iter().map(Key::to_path)).join("\n");
+        unit.metadata.annotations.get_or_insert_default().insert(KEPT.to_owned(), paths);
+    }
     let (key, uid) = (live.key().clone(), live.uid().to_owned());
     let mark = put(&unit, Expect::At(live.revision()))?;
     Ok(Command::Write(vec![mark, observed, Op::Delete { key, uid, grace_seconds: None }]))
+}
+
+/// The objects that removed units must not delete: none if the prune limits allow them to delete
+/// all, and otherwise those that move to other units, if that is enough.
+fn kept_objects(
+    view: &View,
+    source: &str,
+    spec: &PruneSpec,
+    gone: &[&Object],
+    trailers: &[(String, String)],
+) -> Result<BTreeSet<Key>, Problem> {
+    let check =
+        |kept: BTreeSet<Key>| guard(view, source, spec, gone, trailers, &kept).map(|()| kept);
+    check(BTreeSet::new()).or_else(|_| {
+        check(
+            gone.first()
+                .map(|unit| crate::moves::claimed_from(view, &unit.key().name))
+                .unwrap_or_default(),
+        )
+    })
 }
 
 /// Checks that the prune limits of the source allow the deletion of units with their objects.
@@ -248,6 +284,7 @@ fn guard(
     spec: &PruneSpec,
     gone: &[&Object],
     trailers: &[(String, String)],
+    kept: &BTreeSet<Key>,
 ) -> Result<(), Problem> {
     if gone.is_empty() || spec.disabled {
         return Ok(());
@@ -257,7 +294,8 @@ fn guard(
         held.chain([unit.key().clone()]).collect()
     };
     let owned: usize = of(view, source).map(|(unit, _)| with_all(unit).len()).sum();
-    let keys: Vec<Key> = gone.iter().flat_map(|unit| with_all(unit)).collect();
+    let keys: Vec<Key> =
+        gone.iter().flat_map(|unit| with_all(unit)).filter(|key| !kept.contains(key)).collect();
     let (usual, stays) = (PruneOptions::default(), owned - keys.len());
     let share_percent_max =
         spec.share_percent_max.map_or(usual.share_percent_max, |share| share as usize);
@@ -270,14 +308,19 @@ fn guard(
     render::prune_guard(gone_keys, owned, stays, trailers, options).map(drop).map_err(|found| {
         let names: Vec<&str> = gone.iter().map(|unit| unit.key().name.as_str()).collect();
         let message =
-            format!("{} (the directories of {} were removed)", found.message, names.join(", "));
+            format!("{} (the directories of {} were removed); what moved to another unit needs no approval once that unit is rendered", found.message, names.join(", "));
         Problem { message, ..found }
     })
 }
 
 /// The objects of a unit, without those that are marked to stay.
 pub(crate) fn pruned(view: &View, unit: &str) -> Vec<Key> {
-    let keeps = |key: &Key| view.object(key).is_some_and(|o| kinds::order(o).keep);
+    let moved = view.object(&Key::of::<GitSource>("", unit)).and_then(|unit| unit.annotation(KEPT));
+    let moved = BTreeSet::from_iter(
+        moved.into_iter().flat_map(str::lines).filter_map(|path| Key::parse(path).ok()),
+    );
+    let keeps =
+        |key: &Key| moved.contains(key) || view.object(key).is_some_and(|o| kinds::order(o).keep);
     let held = view.origins_in(unit).map(|(key, _)| key).filter(|key| !keeps(key));
     held.cloned().collect()
 }

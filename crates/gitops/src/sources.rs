@@ -109,6 +109,9 @@ impl Sources {
         main: &SourceSync,
         request: WriteRequest,
     ) -> Result<CommitId, CommitFailure> {
+        if let Some(why) = delivery::moves::in_transit(&self.store.view(), &request.key) {
+            return Err(CommitFailure::Forbidden(why));
+        }
         let Some(name) = self.other_source_of(&request.key) else {
             return main.commit(request).await;
         };

@@ -293,7 +293,15 @@ impl UnitScheduler {
             let pending = PendingUnit { is_syncing, seen_at, declared: progress.declared.clone() };
             (is_syncing || is_unrecorded || recorded.is_some()).then(|| (name.clone(), pending))
         });
-        Siblings(pending.collect())
+        // The directory of such a unit was removed, and it has no files that are not rendered.
+        let removed = units::of(view, &self.source)
+            .filter(|(_, one)| self.tip.is_some() && !is_in(self.tip.as_ref(), one));
+        let empty = PendingUnit { declared: Some(Arc::default()), ..PendingUnit::default() };
+        Siblings(
+            pending
+                .chain(removed.map(|(object, _)| (object.key().name.to_string(), empty.clone())))
+                .collect(),
+        )
     }
 
     /// Notes what a unit has rendered, and [coordinates](siblings::coordinate) its candidate with

@@ -273,11 +273,16 @@ fn release_state(source: &SourceState, lines: &[HealthLine]) -> SourceState {
         source.state,
         ApplicationState::Healthy | ApplicationState::Progressing | ApplicationState::Degraded
     );
-    let (state, reason, message) = if let Some(line) = lines.iter().find(|line| line.faulty) {
+    let (state, reason, message) = if let Some(line) = lines
+        .iter()
+        .find(|line| line.is_down() || line.faulty && source.state == ApplicationState::Degraded)
+    {
         about(ApplicationState::Degraded, line)
     } else if !is_rollout || source.latest_commit != source.applied_commit {
         return source.clone();
-    } else if let Some(line) = lines.iter().find(|line| !line.settled) {
+    } else if let Some(line) =
+        lines.iter().find(|line| !line.settled && source.state != ApplicationState::Healthy)
+    {
         about(ApplicationState::Progressing, line)
     } else {
         (ApplicationState::Healthy, String::new(), String::new())

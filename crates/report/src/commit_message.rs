@@ -351,6 +351,12 @@ pub fn commit_note(found: &Commit) -> String {
         let changes = &status.changes;
         let (added, changed, pruned) = (changes.added, changes.changed, changes.pruned);
         text += &format!("{added} added, {changed} changed, {pruned} pruned\n");
+        if !status.deferred_deletions.is_empty() {
+            text += &format!(
+                "{} not deleted yet: waiting for other units\n",
+                status.deferred_deletions.len()
+            );
+        }
     }
     stages(found).into_iter().for_each(|line| text += &line);
     for decision in status.canary.iter().flat_map(|canary| &canary.decisions) {

@@ -65,6 +65,21 @@ pub(super) fn of_source(view: &View, source: &str) -> Vec<String> {
     removed.iter().map(PendingDeletion::sentence).collect()
 }
 
+/// The objects that a unit has removed and that still run, in one sentence.
+pub(crate) fn deferred(view: &View, unit: &str) -> Option<String> {
+    let status = &view.commit_of(unit, &view.head_of(unit)?.commit)?.status;
+    let keys = status.deferred_deletions.keys().filter_map(|path| model::Key::parse(path).ok());
+    let mut kept = keys.filter(|key| view.object(key).is_some() && view.origin(key).is_none());
+    let first = kept.next()?;
+    let more = Some(kept.count())
+        .filter(|more| *more > 0)
+        .map(|more| format!(" (and {more} more)"))
+        .unwrap_or_default();
+    Some(format!(
+        "{first}{more} is not deleted yet, because it may have moved to a unit whose latest commit is not applied"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -96,7 +96,7 @@ pub use source_state::{ApplicationState, SourceState, source_state};
 pub use steps::{CommitStep, StepState};
 pub use tree::{TreeNode, TreeReport, tree, tree_text};
 pub use unhealthy::HealthLine;
-pub use wait::{WaitOutcome, WaitReport, wait_on, wait_on_rollout};
+pub use wait::{WaitOutcome, WaitReport, wait_on, wait_on_rollout, wait_on_units};
 pub use why::{NodeVerdict, WhyStep, why};
 
 #[cfg(test)]

@@ -46,6 +46,8 @@ pub(super) fn warnings(view: &View, shown: &[Problem], only: Option<(&str, &str)
                 messages.push(format!("{id}{of} ({subject}) is applied but not pushed yet{why}"));
             }
         }
+        messages
+            .extend(crate::deletions::deferred(view, source).map(|text| of_source(source, &text)));
         messages.extend(status.dropped.iter().map(|dropped| of_source(source, dropped)));
         let retained = status.retained.iter().filter_map(|path| Key::parse(path).ok());
         for key in retained.filter(|key| view.object(key).is_some() && view.origin(key).is_none()) {

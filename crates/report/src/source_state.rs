@@ -2,6 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kinds::{CommitState, CommitStatus, GitSource};
+use model::Problem;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::View;
@@ -115,6 +116,10 @@ fn cause<'a>(view: &'a View, name: &'a str, source: &'a GitSource) -> Cause<'a> 
     if source.spec.suspend {
         return (ApplicationState::Suspended, "Suspended", "spec.suspend is set".to_owned());
     }
+    if source.parent().is_some() && source.metadata.deletion_timestamp.is_some() {
+        let message = "its directory was removed, and its objects are kept while they may have moved to another unit";
+        return (ApplicationState::Waiting, "WaitingForUnit", message.to_owned());
+    }
     let parent = source.parent().and_then(|parent| view.get::<GitSource>("", parent));
     let mut fetches = [Some(source), parent]
         .into_iter()
@@ -128,40 +133,53 @@ fn cause<'a>(view: &'a View, name: &'a str, source: &'a GitSource) -> Cause<'a> 
         return of(ApplicationState::Waiting, waiting);
     }
     if source.spec.is_by_unit() {
-        return ready
-            .map(|ready| of(state_of_units(view, name, source, ready), ready))
-            .unwrap_or_default();
+        return cause_of_units(view, name, source);
     }
-    let latest = latest_of(view, name).map(|commit| &commit.status);
-    latest
-        .map(|status| (ApplicationState::of(status), status.reason.as_str(), message_of(status)))
-        .unwrap_or_default()
+    match latest_of(view, name).map(|commit| &commit.status) {
+        Some(status) => (ApplicationState::of(status), &status.reason, message_of(status)),
+        None if parent.is_some() => (
+            ApplicationState::Progressing,
+            "Rendering",
+            "its first commit is being rendered".to_owned(),
+        ),
+        None => Cause::default(),
+    }
 }
 
 /// The message of a commit; for a rejected one, its first problem.
 fn message_of(status: &CommitStatus) -> String {
-    match (status.state, status.problems.as_slice()) {
-        (CommitState::Refused, [only]) => only.to_string(),
-        (CommitState::Refused, [first, rest @ ..]) => format!("{first} (and {} more)", rest.len()),
-        _ => status.message.clone(),
-    }
+    let has_problems = status.state == CommitState::Refused && !status.problems.is_empty();
+    if has_problems { first_of(&status.problems) } else { status.message.clone() }
 }
 
-fn state_of_units(
-    view: &View,
-    name: &str,
-    source: &GitSource,
-    ready: &Condition,
-) -> ApplicationState {
-    if !source.status.problems.is_empty() {
-        return ApplicationState::Rejected;
+fn first_of(problems: &[Problem]) -> String {
+    let first = problems.first().map(ToString::to_string).unwrap_or_default();
+    if problems.len() > 1 { format!("{first} (and {} more)", problems.len() - 1) } else { first }
+}
+
+/// The problems of a source's latest commit outside its units, or else the cause of the unit that
+/// needs the most attention.
+fn cause_of_units<'a>(view: &'a View, name: &'a str, source: &'a GitSource) -> Cause<'a> {
+    let status = &source.status;
+    let Some(observed) = &status.observed_commit else { return Cause::default() };
+    let is_evaluated =
+        status.refused_commit.as_ref().or(status.admitted_commit.as_ref()) == Some(observed);
+    if is_evaluated && !status.problems.is_empty() {
+        return (ApplicationState::Rejected, "Invalid", first_of(&status.problems));
     }
-    let least = if ready.status == "True" {
-        ApplicationState::Healthy
-    } else {
-        ApplicationState::Progressing
+    let own = match is_evaluated {
+        true => (ApplicationState::Healthy, "Healthy", String::new()),
+        false => (
+            ApplicationState::Progressing,
+            "Progressing",
+            "its units are syncing the latest commit".to_owned(),
+        ),
     };
-    units_of(view, name).map(|(name, unit)| cause(view, name, unit).0).fold(least, Ord::max)
+    units_of(view, name).fold(own, |worst, (name, unit)| match cause(view, name, unit) {
+        (state, ..) if state <= worst.0 => worst,
+        (state, _, message) if message.is_empty() => (state, "UnitsNotReady", name.to_owned()),
+        (state, _, message) => (state, "UnitsNotReady", format!("{name}: {message}")),
+    })
 }
 
 /// The units of a source.

@@ -3,7 +3,7 @@
 use health::{Health, pod_state, pods_of};
 use k8s_openapi::api::core::v1::Pod;
 use kinds::{Commit, CommitState, RolloutState};
-use model::{CommitId, CommitName, Key, Object, Problem};
+use model::{CommitId, CommitName, Key, Object, Problem, text::count_of};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::View;
@@ -52,8 +52,8 @@ pub struct WaitReport {
     /// The objects that are not healthy yet, a line for each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<String>,
-    /// For a healthy commit: the removed objects that still wait for their finalizers, a line for
-    /// each.
+    /// For a healthy commit: the removed objects that still wait for their finalizers or for other
+    /// units, a line for each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deletions: Vec<String>,
     /// For a failed rollout: the containers that crashed, with their last output.
@@ -64,6 +64,12 @@ pub struct WaitReport {
 /// The state of a wait for `commit`. `carrier` is the later commit with which it was applied, if it
 /// was pushed together with others: Git knows that, a View does not.
 pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -> WaitReport {
+    let is_unapplied = |name: &&CommitName| {
+        view.commit(name).is_some_and(|one| one.status.timings.admitted_at.is_none())
+    };
+    if let Some(latest) = carrier.filter(is_unapplied) {
+        return WaitReport { commit: commit.id.to_string(), ..wait_on(view, latest, None) };
+    }
     let wanted = view.commit(commit);
     let decisive = decisive(view, commit, carrier);
     let rollout = decisive.and_then(|decisive| decisive.status.rollout.as_ref()).map(|r| r.state);
@@ -118,9 +124,60 @@ pub fn wait_on(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -
     if report.outcome == WaitOutcome::Healthy {
         report.deletions = crate::deletions::of_source(view, &commit.source);
         report.deletions.truncate(LINES_MAX);
+        report.deletions.extend(crate::deletions::deferred(view, &commit.source));
     }
     report.commit = commit.id.to_string();
     report
+}
+
+/// The state of a wait for a commit of a source with units. `carrier` is the commit that all units
+/// have evaluated, if it contains `commit`.
+pub fn wait_on_units(view: &View, commit: &CommitName, carrier: Option<&CommitName>) -> WaitReport {
+    let own = |outcome, message| WaitReport {
+        commit: commit.id.to_string(),
+        outcome,
+        message,
+        ..WaitReport::default()
+    };
+    let Some((source, carrier)) = view.get::<kinds::GitSource>("", &commit.source).zip(carrier)
+    else {
+        return own(WaitOutcome::Pending, why_unknown(view, commit));
+    };
+    let (id, problems) = (commit.id.short(), &source.status.problems);
+    if let Some(first) = problems.first() {
+        return WaitReport {
+            problems: problems.clone(),
+            ..own(WaitOutcome::Failed, format!("{id} is rejected: {first}"))
+        };
+    }
+    let concerned = |id: &CommitId| {
+        let all = crate::source_state::units_of(view, &commit.source)
+            .map(|(unit, _)| CommitName::new(unit, id));
+        Vec::from_iter(all.filter(|name| view.commit(name).is_some()))
+    };
+    let names = Some(concerned(&commit.id))
+        .filter(|all| !all.is_empty())
+        .unwrap_or_else(|| concerned(&carrier.id));
+    let reports = names.iter().map(|name| (name, wait_on(view, name, None)));
+    let open = reports.filter(|(_, report)| report.outcome != WaitOutcome::Healthy);
+    match open.min_by_key(|(_, report)| report.outcome != WaitOutcome::Failed) {
+        Some((name, report)) => WaitReport {
+            commit: commit.id.to_string(),
+            message: format!("unit {}: {}", name.source, report.message),
+            ..report
+        },
+        None => WaitReport {
+            deletions: names
+                .iter()
+                .filter_map(|name| crate::deletions::deferred(view, &name.source))
+                .take(LINES_MAX)
+                .collect(),
+            ..own(
+                WaitOutcome::Healthy,
+                format!("{id} is healthy in {}", count_of(names.len(), "changed unit")),
+            )
+        },
+    }
 }
 
 /// The crashes during the rollout of the commit that decided a report.

@@ -77,6 +77,8 @@ async function start({ issuer, clientId, authorizationEndpoint = '', scopes }) {
     code_challenge_method: 'S256',
   };
   for (const [name, value] of Object.entries(values)) url.searchParams.set(name, value);
+  // Without consent, a provider ignores this scope (OpenID Connect Core, section 11).
+  if (scopes.includes('offline_access')) url.searchParams.set('prompt', 'consent');
   forgetToken();
   sessionStorage.setItem(ATTEMPT, JSON.stringify(attempt));
   location.assign(url);

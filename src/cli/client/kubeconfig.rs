@@ -1,4 +1,8 @@
-//! Reads kubeconfig files as kubectl does, and builds the client for a context.
+//! Builds the client for a context of kubeconfig files.
+//!
+//! `kube` interprets the context, its cluster and its user. They are picked out here, because it
+//! rejects files that kubectl accepts: for a repeated key, an empty field, or a mistake in another
+//! context.
 
 use std::path::{Path, PathBuf};
 
@@ -7,95 +11,158 @@ use kube::{
     config::{AuthInfo, Kubeconfig},
 };
 use secrecy::ExposeSecret;
+use serde_json::{Value, json};
 
 use super::{
     Client,
     login::{Credential, Login, Program, tls_of},
 };
-use crate::{cli::Error, pki::Proxy};
+use crate::{
+    cli::{Error, daemon::machine::read_text},
+    pki::Proxy,
+};
 
-/// Reads one file.
-pub(crate) fn read(path: &Path) -> Result<Kubeconfig, Error> {
-    let mut file = Kubeconfig::read_from(path).map_err(|error| {
-        let cause =
-            std::error::Error::source(&error).map_or(error.to_string(), ToString::to_string);
-        // Further lines quote the file, which has keys and tokens.
-        Error::yours(format!("{}: {}", path.display(), cause.lines().next().unwrap_or_default()))
-    })?;
-    file.current_context.take_if(|name| name.is_empty());
-    Ok(file)
+/// The fields with a path, which is relative to the directory of its file.
+const PATHS: [&str; 4] = ["certificate-authority", "client-certificate", "client-key", "tokenFile"];
+
+/// Several kubeconfig files, of which the first to define a name wins.
+struct Merged<'a>(Vec<(&'a Path, Value)>);
+
+impl<'a> Merged<'a> {
+    /// Reads the files. Of several, those that do not exist are skipped.
+    fn read(paths: &'a [PathBuf]) -> Result<Self, Error> {
+        let present = paths.iter().filter(|path| paths.len() == 1 || path.exists());
+        present.map(|path| Ok((path.as_path(), read(path)?))).collect::<Result<_, _>>().map(Self)
+    }
+
+    fn current_context(&self) -> Option<&str> {
+        let mut names = self.0.iter().filter_map(|(_, file)| file["current-context"].as_str());
+        names.find(|name| !name.is_empty())
+    }
+
+    /// The context, cluster or user with a name.
+    fn entry(&self, part: &str, name: &str) -> Result<Value, String> {
+        let found = self.0.iter().find_map(|(path, file)| {
+            let entries = file[format!("{part}s")].as_array()?;
+            let entry = entries.iter().find(|entry| entry["name"] == name)?;
+            Some(normalized(&entry[part], path.parent().unwrap_or(Path::new(""))))
+        });
+        found.ok_or_else(|| format!("{part} {name:?} not found"))
+    }
 }
 
-/// The client for a context, by default the current one. Of several files, those that do not exist
-/// are skipped, and the first to define a name wins.
+/// Reads one file.
+pub(crate) fn read(path: &Path) -> Result<Value, Error> {
+    let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
+    serde_yaml::from_str(&read_text(path).map_err(|e| wrong(e.to_string()))?)
+        .map_err(|e| wrong(e.to_string()))
+}
+
+/// An entry as kubectl understands it: without empty fields, with resolved paths, and with base64
+/// in one line.
+fn normalized(entry: &Value, dir: &Path) -> Value {
+    let fields = entry
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, value)| !value.is_null() && *value != "");
+    let field = |(name, value): (&String, &Value)| {
+        let value = match (name.as_str(), value.as_str()) {
+            ("exec", _) => normalized(value, dir),
+            ("env", _) => value.as_array().into_iter().flatten().map(|one| json!({ "name": one["name"], "value": one["value"].as_str().unwrap_or_default() })).collect(),
+            (name, Some(text)) if name.ends_with("-data") => text.split_whitespace().collect::<String>().into(),
+            (name, Some(path)) if PATHS.contains(&name) || name == "command" && path.contains('/') => dir.join(path).to_string_lossy().into(),
+            _ => value.clone(),
+        };
+        (name.clone(), value)
+    };
+    Value::Object(fields.map(field).collect())
+}
+
+/// The client for a context, by default the current one.
 pub(super) fn client(paths: &[PathBuf], context: Option<&str>) -> Result<Client, Error> {
     let shown: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
     let wrong = |e: String| Error::yours(format!("{}: {e}", shown.join(":")));
-    let mut merged = Kubeconfig::default();
-    for path in paths.iter().filter(|path| paths.len() == 1 || path.exists()) {
-        merged = merged.merge(read(path)?).map_err(|e| wrong(e.to_string()))?;
-    }
-    let name =
-        context.or(merged.current_context.as_deref()).map(str::to_owned).ok_or_else(|| {
-            wrong("current-context is not set".to_owned()).hint("choose one with --context")
-        })?;
-    let context =
-        merged.contexts.iter().find(|one| one.name == name).and_then(|one| one.context.clone());
-    let context = context.ok_or_else(|| {
-        wrong(format!("context {name:?} not found"))
-            .hint("list the contexts with `kubectl config get-contexts`")
+    let files = Merged::read(paths)?;
+    let name = context.or_else(|| files.current_context()).ok_or_else(|| {
+        wrong("current-context is not set".to_owned()).hint("choose one with --context")
     })?;
-    let cluster = merged.clusters.iter().find(|one| one.name == context.cluster);
-    let proxy =
-        cluster.and_then(|one| set(one.cluster.as_ref()?.proxy_url.as_deref())).map(|url| {
-            Proxy::parse(url).ok_or_else(|| {
-                wrong("proxy-url: only http://[user:password@]host:port is supported".to_owned())
-            })
-        });
-    merged.current_context = Some(name);
-    let mut config = Config::try_from(merged).map_err(|e| wrong(e.to_string()))?;
-    let user = std::mem::take(&mut config.auth_info);
+    let context = files
+        .entry("context", name)
+        .map_err(|e| wrong(e).hint("list the contexts with `kubectl config get-contexts`"))?;
+    let named = |part: &str| files.entry(part, context[part].as_str().unwrap_or_default());
     let mut client =
-        Client::new(&config.cluster_url.to_string(), login(&config, user).map_err(&wrong)?)
-            .map_err(&wrong)?;
-    client.route.proxy = proxy.transpose()?;
-    client.route.server_name = config.tls_server_name.filter(|name| !name.is_empty());
-    client.namespace = context.namespace.filter(|name| !name.is_empty());
+        named("cluster").and_then(|cluster| client_of(cluster, &named("user")?)).map_err(wrong)?;
+    client.namespace = context["namespace"].as_str().map(str::to_owned);
     Ok(client)
 }
 
-/// A field that is not empty: kubectl treats an empty one as absent.
-fn set(field: Option<&str>) -> Option<&str> {
-    field.filter(|text| !text.is_empty())
+fn client_of(cluster: Value, user: &Value) -> Result<Client, String> {
+    let unsupported = "proxy-url: only http://[user:password@]host:port is supported";
+    let proxy = cluster["proxy-url"]
+        .as_str()
+        .map(|url| Proxy::parse(url).ok_or(unsupported))
+        .transpose()?;
+    let mut config = interpret(cluster, user)?;
+    if config.accept_invalid_certs && config.root_cert.is_some() {
+        return Err(
+            "insecure-skip-tls-verify cannot be combined with a certificate authority: remove one"
+                .to_owned(),
+        );
+    }
+    let user = std::mem::take(&mut config.auth_info);
+    let mut client = Client::new(&config.cluster_url.to_string(), login(&config, user)?)?;
+    (client.route.proxy, client.route.server_name) = (proxy, config.tls_server_name);
+    Ok(client)
 }
 
-/// As [`set`], for a path that was resolved against the directory of its file.
-fn set_path(field: Option<String>) -> Option<String> {
-    field.filter(|path| !path.is_empty() && !path.ends_with('/'))
+fn interpret(mut cluster: Value, user: &Value) -> Result<Config, String> {
+    // Without a proxy, `kube` parses HTTPS_PROXY, which requests to the cluster do not use.
+    let proxy = cluster.get("proxy-url").and_then(Value::as_str).map(str::to_owned);
+    cluster["proxy-url"] = "http://unused.invalid".into();
+    let file = json!({
+        "current-context": "only",
+        "contexts": [{ "name": "only", "context": { "cluster": "only", "user": "only" } }],
+        "clusters": [{ "name": "only", "cluster": cluster }],
+        "users": [{ "name": "only", "user": user }],
+    });
+    let file: Kubeconfig =
+        serde_json::from_value(file).map_err(|e| format!("invalid cluster or user: {e}"))?;
+    let mut config = Config::try_from(file).map_err(|e| e.to_string())?;
+    if let Some(for_plugin) = config.auth_info.exec.as_mut().and_then(|exec| exec.cluster.as_mut())
+    {
+        for_plugin.proxy_url = proxy;
+    }
+    Ok(config)
 }
 
 /// The credentials of a user, in kubectl's order: `tokenFile`, `token`, a certificate alone, a
 /// plugin.
 fn login(cluster: &Config, user: AuthInfo) -> Result<Login, String> {
-    if set(user.impersonate.as_deref()).is_some() {
+    if user.impersonate.is_some() {
         // Ignoring the field would give the command more permissions than the user expects.
         return Err("impersonation (user.as) is not supported: use another context".to_owned());
     }
-    let identity = AuthInfo {
-        client_certificate: set_path(user.client_certificate),
-        client_certificate_data: user.client_certificate_data.filter(|data| !data.is_empty()),
-        client_key: set_path(user.client_key),
-        client_key_data: user.client_key_data.filter(|data| !data.expose_secret().is_empty()),
-        ..AuthInfo::default()
-    };
     let has_certificate =
-        identity.client_certificate.is_some() || identity.client_certificate_data.is_some();
-    let tls = tls_of(cluster, identity)?;
-    let provided = || set(user.auth_provider.as_ref()?.config.get("id-token").map(String::as_str));
-    let token = set(user.token.as_ref().map(ExposeSecret::expose_secret)).or_else(provided);
-    // kubectl falls back to `token` while the file cannot be read.
+        user.client_certificate.is_some() || user.client_certificate_data.is_some();
+    let AuthInfo {
+        client_certificate, client_certificate_data, client_key, client_key_data, ..
+    } = user;
+    let tls = tls_of(
+        cluster,
+        AuthInfo {
+            client_certificate,
+            client_certificate_data,
+            client_key,
+            client_key_data,
+            ..AuthInfo::default()
+        },
+    )?;
+    let provided = || user.auth_provider.as_ref()?.config.get("id-token").map(String::as_str);
+    let token = user.token.as_ref().map(ExposeSecret::expose_secret).or_else(provided);
+    let has_token = |path: &PathBuf| read_text(path).is_ok_and(|text| !text.trim().is_empty());
     if let Some(path) =
-        set_path(user.token_file).map(PathBuf::from).filter(|path| token.is_none() || path.exists())
+        user.token_file.map(PathBuf::from).filter(|path| token.is_none() || has_token(path))
     {
         Ok(Login::File { tls, path })
     } else if has_certificate || token.is_some() {
@@ -117,7 +184,6 @@ mod tests {
         routing::get,
     };
     use base64::{Engine, prelude::BASE64_STANDARD};
-    use serde_json::{Value, json};
 
     use super::*;
     use crate::{cli::client::tests::SourceDirectory, pki::KeyFiles};
@@ -129,6 +195,29 @@ mod tests {
         });
         std::fs::write(dir.join("config"), config.to_string()).unwrap();
         client(&[dir.join("config")], None).unwrap()
+    }
+
+    #[test]
+    fn file_that_kubectl_accepts_is_read() {
+        let folder = SourceDirectory::new();
+        let ca = BASE64_STANDARD
+            .encode(KeyFiles::new(folder.dir.path().join("pki")).ca_certificate().unwrap());
+        let (start, end) = ca.split_at(64);
+        let text = format!(
+            "kind: ''\ncurrent-context: unused\ncurrent-context: a\n\
+             contexts: [{{name: unused, context: {{user: nobody}}}}, {{name: a, context: {{cluster: c, user: u}}}}]\n\
+             clusters: [{{name: c, cluster: {{server: 'https://127.0.0.1:1', proxy-url: '', certificate-authority-data: \"{start}\\n{end}\"}}}}]\n\
+             users: [{{name: u, user: {{client-key: '', exec: {{apiVersion: v1, command: login, interactiveMode: '', env: [{{name: A}}]}}}}}}]\n"
+        );
+        let path = [folder.dir.path().join("config")];
+        std::fs::write(&path[0], &text).unwrap();
+        assert!(client(&path, None).is_ok_and(|client| client.route.is_direct()));
+
+        std::fs::write(&path[0], text.replace("proxy-url: ''", "insecure-skip-tls-verify: true"))
+            .unwrap();
+        assert!(
+            client(&path, None).is_err_and(|error| error.message.contains("cannot be combined"))
+        );
     }
 
     #[tokio::test]
@@ -205,7 +294,7 @@ mod tests {
         assert!(!error.message.contains("hunter2"), "{error}");
 
         // A token in a file is read again for each request.
-        std::fs::write(folder.dir.path().join("token"), "").unwrap();
+        std::fs::write(folder.dir.path().join("token"), "early").unwrap();
         let renewed = client(json!({ "token": "stale", "tokenFile": "token" })).unwrap();
         for token in ["first", "second"] {
             std::fs::write(folder.dir.path().join("token"), format!("{token}\n")).unwrap();

@@ -151,7 +151,7 @@ impl Program {
         Ok(cache.credential.insert(made).0.clone())
     }
 
-    /// Runs the program and returns what it prints. Only the first run may use the terminal.
+    /// Runs the program and returns what it prints. Only the first run may read from the terminal.
     async fn run(&self, is_first: bool) -> Result<Vec<u8>, Error> {
         let (command, mode) = (&self.command, self.config.interactive_mode.as_ref());
         let has_terminal = is_first && std::io::stdin().is_terminal();
@@ -174,7 +174,7 @@ impl Program {
         program.env("KUBERNETES_EXEC_INFO", self.info(is_interactive));
         program.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() });
         // The plugin may print login instructions there.
-        program.stderr(if is_first { Stdio::inherit() } else { Stdio::piped() });
+        program.stderr(Stdio::inherit());
         // `Command::output` would capture them.
         let run = async {
             program.stdout(Stdio::piped()).kill_on_drop(true).spawn()?.wait_with_output().await
@@ -187,10 +187,7 @@ impl Program {
         if output.status.success() {
             return Ok(output.stdout);
         }
-        let words = String::from_utf8_lossy(&output.stderr);
-        let text =
-            format!("credential plugin {command} failed: {} {}", output.status, words.trim());
-        Err(Error::yours(text.trim_end()))
+        Err(Error::yours(format!("credential plugin {command} failed: {}", output.status)))
     }
 
     /// The information passed to the plugin (`KUBERNETES_EXEC_INFO`).
@@ -209,7 +206,12 @@ impl Program {
             let (want, is) = (&self.api_version, &made.api_version);
             return Err(format!("its apiVersion is {is:?}, but the kubeconfig specifies {want:?}"));
         }
-        let status = made.status;
+        let mut status = made.status;
+        for field in
+            [&mut status.token, &mut status.client_certificate_data, &mut status.client_key_data]
+        {
+            field.take_if(|text| text.is_empty());
+        }
         let issued = status.client_certificate_data.zip(status.client_key_data);
         if issued.is_none() && status.token.is_none() {
             return Err("status has neither a token nor a certificate with its key".to_owned());

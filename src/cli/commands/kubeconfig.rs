@@ -59,7 +59,11 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
     };
     let issued = ca.issue(&leaf, machine::now()).map_err(|e| Error::ours(e.to_string()))?;
     let server = match &command.server {
-        Some(server) => server.clone(),
+        Some(server) if server.starts_with("https://") => server.clone(),
+        Some(server) => {
+            return Err(Error::yours(format!("--server {server:?} is not an https:// URL"))
+                .hint("use https://HOST:PORT"));
+        }
         None => own_address(&dir)?,
     };
     let roots = keys.ca_certificate().map_err(|e| Error::ours(e.to_string()))?;
@@ -73,7 +77,7 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
 fn own_address(dir: &Path) -> Result<String, Error> {
     let admin = crate::cli::client::kubeconfig::read(&dir.join(ADMIN));
     let server = admin.and_then(|admin| {
-        let server = admin.clusters.into_iter().find_map(|named| named.cluster?.server);
+        let server = admin["clusters"][0]["cluster"]["server"].as_str().map(str::to_owned);
         server.ok_or_else(|| Error::yours(format!("{} names no server", dir.join(ADMIN).display())))
     });
     server.map_err(|e| {

@@ -71,7 +71,11 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
             let reason = [status.reason.as_str(), status.message.as_str()];
             let details = reason.into_iter().filter(|text| !text.is_empty() && *text != word);
             let details: String = details.map(|text| format!(": {text}")).collect();
-            format!("{} {word}{details}\n", short(commit))
+            // The status of a namespace with several sources has the commit of none of them.
+            let is_foreign = status.own_source.is_none()
+                && !status.sources.is_empty()
+                && status.sources.iter().all(|one| one.name != MAIN_SOURCE);
+            format!("{}{} {word}{details}\n", if is_foreign { "main: " } else { "" }, short(commit))
         }
         _ => "no commit has been applied yet\n".to_owned(),
     };

@@ -1,7 +1,7 @@
 //! The risks of a manual rollback, which its preview shows before a user decides.
 
 use k8s_openapi::api::core::v1::Secret;
-use kinds::{CommitPurpose, GitSource};
+use kinds::{CommitPurpose, CommitState, GitSource};
 use model::{CommitId, Key, Object, Problem};
 use render::Manifests;
 use state::View;
@@ -22,6 +22,20 @@ pub(super) fn of_target(
     commits: &[GitCommit],
 ) -> Vec<Problem> {
     let mut messages = Vec::new();
+    let latest = view
+        .get::<GitSource>("", source)
+        .and_then(|one| CommitId::parse(one.status.observed_commit.as_deref()?));
+    let is_unapplied = |id: &CommitId| {
+        view.commit_of(source, id)
+            .is_some_and(|one| matches!(one.status.state, CommitState::Refused | CommitState::Held))
+    };
+    if let Some(latest) = latest.filter(is_unapplied) {
+        messages.push(format!(
+            "this does not revert the latest commit {0}, which was never applied, but the one that is running: to \
+             get rid of {0}, run `git revert {0}` instead",
+            latest.short()
+        ));
+    }
     let status = view.commit_of(source, target).map(|commit| &commit.status);
     if let Some(status) = status.filter(|status| order::has_failed(status)) {
         messages.push(format!(
@@ -45,6 +59,24 @@ pub(super) fn of_target(
         messages.push(message);
     }
     messages.into_iter().map(|message| Problem { message, ..Problem::default() }).collect()
+}
+
+/// The warning that a rollback removes objects which the source adopted: they do not return to
+/// where they came from.
+pub(super) fn adopted(
+    view: &View,
+    source: &str,
+    running: &Manifests,
+    planned: &Manifests,
+) -> Option<Problem> {
+    let paths = view.commits_of(source).flat_map(|(.., commit)| &commit.status.adopted);
+    let key = paths
+        .filter_map(|path| Key::parse(path).ok())
+        .find(|key| running.contains(key) && !planned.contains(key))?;
+    let message = format!(
+        "{key} existed before this source adopted it, and is removed instead of restored: undo a move with `git revert`"
+    );
+    Some(Problem { message, ..Problem::default() })
 }
 
 /// The commit that ran before the latest commit up to `from` that is not an operational write.

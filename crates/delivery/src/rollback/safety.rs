@@ -7,7 +7,8 @@
 //!    workloads returns with them.
 //! 3. Another workload or CronJob without data gets its earlier images back, or a hook its earlier
 //!    manifest.
-//! 4. An object that the commits created leaves Git; [`retention`] decides whether it is deleted.
+//! 4. An object that the commits created, and did not adopt, leaves Git; [`retention`] decides
+//!    whether it is deleted.
 
 use std::collections::BTreeSet;
 
@@ -114,6 +115,13 @@ impl Review<'_> {
             ));
         }
         match self.plan.versions(key) {
+            (_, None)
+                if self.is_adopted(key) && (runs_pods(key) || !self.retained.contains(key)) =>
+            {
+                Err(format!(
+                    "{key} existed before the commit adopted it, and would be removed instead of restored: revert the commit in Git"
+                ))
+            }
             (_, None) => Ok(()),
             (_, Some(next)) if is_hook(&next) => Ok(()),
             (_, Some(next)) if runs_to_completion(&next) => Err(format!("{key} would run again")),
@@ -134,6 +142,13 @@ impl Review<'_> {
                 fields(&compared(&now), &compared(&next))
             )),
         }
+    }
+
+    /// Whether an object was in the cluster before the commits at fault added it to their source.
+    fn is_adopted(&self, key: &Key) -> bool {
+        let RevertPlan { view, source, fault, .. } = *self.plan;
+        let mut commits = fault.commits.iter().filter_map(|id| view.commit_of(source, id));
+        commits.any(|commit| commit.status.adopted.contains(&key.to_path()))
     }
 
     fn check_workload(&self, now: &Object, next: &Object) -> Result<(), String> {

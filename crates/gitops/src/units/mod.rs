@@ -40,6 +40,9 @@ const PLAN_ATTEMPTS_MAX: u32 = 10;
 /// The time for which `mainstay sync` waits for the units.
 const SYNC_WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// How long `mainstay sync` then waits for the status of the source.
+const RECORD_WAIT_MAX: Duration = Duration::from_secs(2);
+
 /// Syncs a source unit by unit.
 pub(crate) struct UnitSync {
     /// The sync handle of the source itself. Its commit lock covers a fetch and the set of units,
@@ -172,7 +175,22 @@ impl UnitSync {
             }
             names.push(own.to_owned());
         }
-        self.wait_for(&names, SYNC_WAIT_MAX).await;
+        if self.wait_for(&names, SYNC_WAIT_MAX).await {
+            let is_recorded = |view: &View| {
+                let judged = view
+                    .get::<GitSource>("", &self.top.name)
+                    .and_then(|source| source.status.judged.as_ref());
+                name != self.top.name
+                    || judged.is_some_and(|judged| judged.commit.as_deref() == Some(tip.as_str()))
+            };
+            let mut views = self.top.store.views();
+            // Otherwise the source is reported as it is: it may be waiting for another one.
+            tokio::time::timeout(RECORD_WAIT_MAX, async {
+                views.wait_for(is_recorded).await.is_ok()
+            })
+            .await
+            .ok();
+        }
         Ok(tip)
     }
 

@@ -96,7 +96,10 @@ impl UnitSync {
 
     async fn sync_and_report(self: Arc<Self>, name: String, cause: SyncCause) {
         let view = self.view();
-        let mut outcome = UnitOutcome::Recorded;
+        let (mut outcome, was_adopting) = (
+            UnitOutcome::Recorded,
+            cause == SyncCause::Retry && delivery::moves::is_adopting(&view, &name),
+        );
         if let Some(source) = view.get::<GitSource>("", &name) {
             let unit = self.handle(&name, &source.spec);
             let result = retry_if_head_moved(|| self.sync_unit(&unit, cause)).await;
@@ -116,6 +119,10 @@ impl UnitSync {
             outcome = result.unwrap_or(UnitOutcome::Failed);
         }
         self.schedule(|scheduler| scheduler.finished(&name, outcome, clock::now()));
+        // The removal of a directory needs no approval if its objects have moved here.
+        if !was_adopting && delivery::moves::is_adopting(&self.view(), &name) {
+            self.top.nudge().notify_one();
+        }
     }
 
     /// Makes the tip the head of a unit, or records why it is not.

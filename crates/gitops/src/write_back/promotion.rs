@@ -80,6 +80,8 @@ impl SourceSync {
                     name.source, name.id
                 ))
             })?;
+        // A follower may not have fetched it yet.
+        let tip = self.resolve(approval::tip_for(&self.store.view(), &name).to_string()).await?;
         let (mirror, author, commit) = (self.mirror.clone(), person(&who), name.id);
         let push = move || {
             let facts = mirror.reader()?.commit(&commit)?;
@@ -97,13 +99,13 @@ impl SourceSync {
                 trailers,
             };
             let committer = status_writer::committer();
-            match mirror.approve(&commit, &message, &author, &committer, GIT_TIMEOUT) {
+            match mirror.approve(&tip, &message, &author, &committer, GIT_TIMEOUT) {
                 Err(rejection @ git::Error::Rejected { .. }) => {
                     let branch =
                         format!("{WRITE_BRANCHES}approve-{}-{}", name.source, commit.short());
                     match mirror.propose_approval(
                         &branch,
-                        &commit,
+                        &tip,
                         &message,
                         [&author, &committer],
                         GIT_TIMEOUT,

@@ -174,6 +174,10 @@ pub struct CommitStatus {
     /// since the Unix epoch.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deferred_deletions: BTreeMap<String, i64>,
+    /// The objects of the commit that existed before it and did not belong to its source, as object
+    /// paths. If the commit is not applied, it would adopt them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub adopted: Vec<String>,
     /// The rollout failure that caused the commit to be rolled back. The commit is not applied
     /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -204,8 +208,15 @@ impl CommitStatus {
     /// Whether only a freeze or unapproved deletions keep the commit from being applied.
     pub fn awaits_approval(&self) -> bool {
         let is_deletion = |problem: &Problem| problem.reason() == ProblemReason::UnapprovedDeletion;
-        let is_only_deletion = !self.problems.is_empty() && self.problems.iter().all(is_deletion);
-        self.is_frozen() || (self.state == CommitState::Refused && is_only_deletion)
+        let are_deletions = |all: &[Problem]| !all.is_empty() && all.iter().all(is_deletion);
+        match self.problems.split_first() {
+            _ if self.is_frozen() => true,
+            // The commit waits to see whether the objects have moved.
+            Some((first, rest)) if self.is_waiting() => {
+                first.reason() == ProblemReason::UnitPending && are_deletions(rest)
+            }
+            _ => self.state == CommitState::Refused && are_deletions(&self.problems),
+        }
     }
 
     /// Whether the commit is healthy although other workloads of its source are not.

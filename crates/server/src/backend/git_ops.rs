@@ -23,7 +23,7 @@ impl GitOpsBackend for Backend {
     fn contains(&self, of: CommitName, commit: CommitId) -> BoxFuture<'_, bool> {
         async move {
             let Ok(repository) = self.repository(&of.source) else { return false };
-            repository.contains(of.id, commit).await
+            of.id == commit || repository.contains(of.id, commit).await
         }
         .boxed()
     }

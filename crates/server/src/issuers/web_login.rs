@@ -181,7 +181,8 @@ impl Issuer {
         let answer = ExternalClient::new(Some(self.source.tls.clone())).ask(request, limits).await;
         let answer = answer.map_err(|error| error.to_string())?;
         let status = answer.status;
-        let body = answer.body().ok().filter(|_| !status.is_server_error());
+        // Other statuses are temporary, and must not end the session of the user.
+        let body = answer.body().ok().filter(|_| matches!(status.as_u16(), 200 | 400 | 401 | 403));
         body.and_then(|body| serde_json::from_slice(&body).ok())
             .ok_or_else(|| format!("the token endpoint returned {status}"))
     }
