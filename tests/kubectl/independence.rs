@@ -225,7 +225,7 @@ fn workload_that_moved_is_not_deleted_by_the_rollback_of_its_new_unit() {
 }
 
 #[test]
-fn object_is_kept_if_it_was_added_to_a_waiting_unit_in_an_earlier_commit() {
+fn object_is_kept_if_it_was_added_to_an_unrendered_unit_in_an_earlier_commit() {
     let Some(team) = start_with_claim() else { return };
     team.writes("apps/from/moved.yaml", &map("moved", "team", "one"));
     is_healthy(&team, &team.pushes_all("an object"));
@@ -237,7 +237,7 @@ fn object_is_kept_if_it_was_added_to_a_waiting_unit_in_an_earlier_commit() {
         &format!("resources: [moved.yaml, 'file://{}//web?ref=main']\n", missing.display()),
     );
     team.pushes_all("it is copied");
-    team.waits_for("team-to", "waiting for a repository");
+    team.waits_for("team-to", "kustomization.yaml:1");
 
     team.writes("apps/from/moved.yaml", "");
     is_healthy(&team, &team.pushes_all("the original is removed"));
@@ -246,4 +246,26 @@ fn object_is_kept_if_it_was_added_to_a_waiting_unit_in_an_earlier_commit() {
 
     team.is("moved", "two");
     assert_eq!(uid(&team, "moved"), before);
+}
+
+#[test]
+fn scaling_a_workload_that_left_git_to_the_default_takes_effect() {
+    let Some(team) = start() else { return };
+    let kept = stuck("default").replace(
+        "default}",
+        "default, annotations: {argocd.argoproj.io/sync-options: Prune=false}}",
+    );
+    team.world.pushes("web.yaml", &kept.replace("spec: {selector", "spec: {replicas: 2, selector"));
+    let replicas =
+        || team.get(0, &["deploy", "web", "-n", "default", "-o", "jsonpath={.spec.replicas}"]);
+    team.world.until("it exists", || replicas() == "2");
+    team.world.pushes("web.yaml", &map("other", "default", "one"));
+    team.world
+        .until("it has left Git", || !team.get(0, &["cm", "other", "-n", "default"]).is_empty());
+
+    team.world
+        .kubectl(0, "kubectl", &["scale", "deploy", "web", "-n", "default", "--replicas=1"])
+        .unwrap();
+
+    assert_eq!(replicas(), "1");
 }

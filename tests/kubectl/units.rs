@@ -194,16 +194,18 @@ fn units_support_moves_shared_bases_and_mass_deletion_protection() {
     assert_eq!(uid(), before);
     team.waits_for("team", "5 of 5 units are ready");
 
-    // Directories are renamed, with a trailer for the guard against deletions: the objects stay the
-    // same.
+    // Removing most directories needs approval. Renaming them does not: the objects stay the same.
     let checkout = team.world.work().join("../team");
+    git(&checkout, &["rm", "--quiet", "-r", "apps/a", "apps/b", "apps/c"]);
+    team.pushes_all("removed");
+    team.waits_for("team", "(the directories of team-a, team-b, team-c were removed)");
+    assert_eq!(team.value("b-0"), "one");
+    git(&checkout, &["checkout", "HEAD^", "--", "apps"]);
     git(&checkout, &["mv", "apps/b", "apps/bb"]);
     git(&checkout, &["mv", "apps/c", "apps/cc"]);
     git(&checkout, &["mv", "apps/a", "apps/aa"]);
     team.pushes_all("renamed");
-    team.waits_for("team", "(the directories of team-a, team-b, team-c were removed)");
-    assert_eq!(team.value("b-0"), "one");
-    team.pushes_all("approved\n\nPrune-Approved: yes");
+    team.waits_for("team-cc", "workloads are ready");
     team.waits_for("team", "5 of 5 units are ready");
     assert_eq!(uid(), before);
     let origin = "jsonpath={.metadata.annotations.mainstay\\.io/source}";

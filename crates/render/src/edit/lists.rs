@@ -49,9 +49,10 @@ pub(super) fn create(
     key: &Key,
     value: &Value,
     wanted: &Object,
+    kept: Option<&Value>,
 ) -> Result<Rewritten, Problem> {
     let path = path_of(repository.root, key);
-    let new = New { repository, now, key, path: &path };
+    let new = New { repository, now, key, path: &path, kept };
     if (repository.is_plain)(&path) {
         let (tree, wanted) = new.file(value, wanted)?;
         let made = prove(repository, now, key, tree, Expectation::Exactly(&wanted));
@@ -88,6 +89,8 @@ struct New<'a> {
     now: &'a Rewritten,
     key: &'a Key,
     path: &'a str,
+    /// The fields that are written even if they have their default.
+    kept: Option<&'a Value>,
 }
 
 impl<'a> New<'a> {
@@ -97,9 +100,12 @@ impl<'a> New<'a> {
             let (file, message) = (self.path.to_owned(), message.to_owned());
             Problem { file, message, ..Problem::default() }
         };
-        let bytes = (self.repository.new_file)(value)?;
+        let mut bytes = (self.repository.new_file)(value)?;
         let mut tree = Tree::new(self.repository, self.now.files.clone());
         let is_sealed = sealed::is_sealed(&bytes);
+        if self.kept.is_some() && !is_sealed {
+            bytes = fresh(&lean::of(self.repository.kinds, self.kept, value)).into_bytes();
+        }
         let old = match tree.find(self.path) {
             PathContent::File(old) => Some(old),
             PathContent::Nothing => None,

@@ -61,6 +61,9 @@ const PARTS_MAX: usize = 32;
 pub enum Edit {
     /// The object is created.
     Create(Value),
+    /// The object is in the cluster and gets a manifest. That always has the replica count, since
+    /// the live count stays if a manifest sets none.
+    Adopt(Value),
     /// The object changes.
     Change(Delta),
     /// The object is deleted.
@@ -78,16 +81,18 @@ pub fn rewrite(
     edit: &Edit,
 ) -> Result<Rewritten, Problem> {
     match (edit, Site::of(repository, now, key)) {
-        (Edit::Create(_), None) if repository.helm.is_some() => {
+        (Edit::Create(_) | Edit::Adopt(_), None) if repository.helm.is_some() => {
             let message =
                 format!("the source is a Helm chart: add a template for {key} and commit");
             Err(Problem { message, ..Problem::default() })
         }
-        (Edit::Create(value), None) => {
+        (Edit::Create(value) | Edit::Adopt(value), None) => {
             let wanted = admitted(repository.kinds, value.clone())?;
-            lists::create(repository, now, key, value, &wanted)
+            let kept = matches!(edit, Edit::Adopt(_))
+                .then(|| serde_json::json!({ "spec": { "replicas": null } }));
+            lists::create(repository, now, key, value, &wanted, kept.as_ref())
         }
-        (Edit::Create(_), Some(site)) => {
+        (Edit::Create(_) | Edit::Adopt(_), Some(site)) => {
             let message = "the object already exists in Git: edit the file and commit".to_owned();
             Err(Problem { message, ..site.at() })
         }

@@ -255,7 +255,7 @@ pub(super) fn change(
         // The object was created through the API before Git owned its namespace: the write moves it
         // to Git.
         (Some(_), Some(after)) if now.is_none() && view.origin(&request.key).is_none() => {
-            return Ok(edit::Edit::Create(after.clone()));
+            return Ok(edit::Edit::Adopt(after.clone()));
         }
         (_, None) => return now.map(|_| edit::Edit::Delete).ok_or(CommitFailure::Gone),
         (Some(before), Some(after)) => (before, after),

@@ -38,8 +38,8 @@ impl Line {
     /// The line for a write.
     pub(super) fn of(request: &WriteRequest, change: &edit::Edit) -> Self {
         let verb = match change {
-            edit::Edit::Create(_) if request.before.is_none() => "Create",
-            edit::Edit::Create(_) => "Adopt",
+            edit::Edit::Create(_) => "Create",
+            edit::Edit::Adopt(_) => "Adopt",
             edit::Edit::Change(_) if request.adopt => "Adopt",
             edit::Edit::Change(_) => "Change",
             edit::Edit::Delete => "Delete",
