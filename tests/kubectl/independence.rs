@@ -269,3 +269,21 @@ fn scaling_a_workload_that_left_git_to_the_default_takes_effect() {
 
     assert_eq!(replicas(), "1");
 }
+
+#[test]
+fn approval_of_a_commit_does_not_delete_the_claim_that_it_moves() {
+    let Some(team) = start_with_claim() else { return };
+    let uid = claim(&team).split(' ').next().unwrap().to_owned();
+    git(&team.world.work().join("../team"), &["mv", "apps/from", "apps/renamed"]);
+    team.writes("apps/renamed/widget.yaml", WIDGET);
+    team.pushes_all("renamed\n\nPrune-Approved: yes");
+    team.waits_for("team-renamed", "waiting for a CustomResourceDefinition");
+
+    team.writes("apps/renamed/claim.yaml", "");
+    team.writes("apps/renamed/widget.yaml", "");
+    is_healthy(&team, &team.pushes_all("the claim is dropped"));
+
+    team.world
+        .until("the old unit is gone", || team.get(0, &["gitsource", "team-from"]).is_empty());
+    assert!(claim(&team).starts_with(&uid));
+}

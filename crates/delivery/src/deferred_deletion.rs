@@ -59,6 +59,12 @@ pub(crate) fn open<'a>(
     })
 }
 
+/// Whether an object is never deleted by the unit that it has left, once it is known to move. The
+/// approval of that commit was not meant for its data.
+pub(crate) fn outlives_move(key: &Key) -> bool {
+    crate::deletion::is_volume(key) || key.is::<k8s_openapi::api::core::v1::Namespace>()
+}
+
 /// The next command that carries out or forgets deferred deletions of a source's units.
 pub fn next(view: &View, source: &str, siblings: &Siblings) -> Option<Command> {
     units::of(view, source).find_map(|(unit, _)| of_unit(view, &unit.key().name, siblings))
@@ -73,7 +79,9 @@ fn of_unit(view: &View, unit: &str, siblings: &Siblings) -> Option<Command> {
             || siblings.declares(object.key())
             || siblings.unrendered(unit, *since).is_some()
     };
-    let (waiting, gone): (Vec<_>, Vec<_>) = open(view, unit).partition(may_move);
+    let (waiting, gone): (Vec<_>, Vec<_>) = open(view, unit)
+        .filter(|(object, _)| !(outlives_move(object.key()) && siblings.declares(object.key())))
+        .partition(may_move);
     if waiting.len() == commit.status.deferred_deletions.len() {
         return None;
     }

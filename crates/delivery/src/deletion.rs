@@ -135,7 +135,7 @@ pub(crate) struct Pruning {
     pub(crate) deletes: Vec<Key>,
     /// The objects that stay and no longer belong to a source.
     pub(crate) left: Vec<Key>,
-    /// Those of `left` that a rollback keeps.
+    /// Those of `left` that a rollback keeps, or that move to another unit.
     pub(crate) retained: Vec<Key>,
     /// The reasons to reject the commit.
     pub(crate) problems: Vec<Problem>,
@@ -182,6 +182,7 @@ pub(crate) fn prune_unmoved(
         return pruning;
     }
     let mut pruning = prune(view, rest);
+    pruning.retained.extend(moved.iter().cloned());
     pruning.left.extend(moved);
     pruning
 }

@@ -158,11 +158,27 @@ fn awaited_sibling(view: &View, candidate: &Candidate, siblings: &Siblings) -> O
             .origin(key)
             .map(|origin| origin.source.as_str())
             .filter(|owner| *owner != unit && siblings.0.contains_key(*owner))?;
-        Some(format!("unit {owner} still has {key}, and its latest commit is not applied"))
+        Some(if waits_for(view, owner, unit) {
+            format!("unit {owner} still has {key}, and waits for this unit: move objects in one direction at a time, and not to a unit in `dependsOn`")
+        } else {
+            format!("unit {owner} still has {key}, and its latest commit is not applied")
+        })
     });
     moving.or_else(|| {
         Some(format!("unit {} may provide what this commit lacks", siblings.syncing(unit)?))
     })
+}
+
+/// Whether a unit cannot apply its latest commit before `other` has applied its own.
+fn waits_for(view: &View, unit: &str, other: &str) -> bool {
+    let latest = crate::waiting::latest(view, unit);
+    let mut adopted = latest
+        .iter()
+        .flat_map(|(_, status)| &status.adopted)
+        .filter_map(|path| Key::parse(path).ok());
+    view.get::<GitSource>("", unit)
+        .is_some_and(|one| one.spec.depends_on.iter().any(|name| name == other))
+        || adopted.any(|key| view.origin_in(other, &key).is_some())
 }
 
 fn may_have_objects(other: &str) -> String {
@@ -174,9 +190,13 @@ fn defer_deletions(view: &View, candidate: &mut Candidate, siblings: &Siblings) 
     let since = deferred_deletion::pending_since(view, &unit, candidate.seen_at.0);
     // An object that moves is not deleted, so no webhook reviews it as a deletion.
     let moved = Vec::from_iter(candidate.deletes.extract_if(.., |key| siblings.declares(key)));
+    let deletable = moved.iter().filter(|key| !deferred_deletion::outlives_move(key));
     candidate
         .deferred
-        .extend(moved.iter().take(deferred_deletion::OBJECTS_MAX).map(|key| (key.clone(), since)));
+        .extend(deletable.take(deferred_deletion::OBJECTS_MAX).map(|key| (key.clone(), since)));
+    candidate
+        .retained
+        .extend(moved.iter().filter(|key| deferred_deletion::outlives_move(key)).map(Key::to_path));
     candidate.left.extend(moved);
     let other = siblings.unrendered(&unit, since).filter(|_| !candidate.deletes.is_empty());
     let Some(other) = other else { return };

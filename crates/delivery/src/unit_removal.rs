@@ -6,7 +6,7 @@ use state::{Command, Op, View};
 use crate::{
     deferred_deletion,
     siblings::Siblings,
-    units::{owned, pruned, release},
+    units::{keep, owned, pruned, release},
 };
 
 /// Maximum number of objects that one Raft log entry deletes: the longest key has 750 bytes, and an
@@ -29,6 +29,14 @@ pub fn next(
         let mut keys = if unit.spec.prune.disabled { Vec::new() } else { pruned(view, name) };
         keys.extend(deferred.iter().map(|(object, _)| object.key().clone()));
         keys.retain(|key| view.object(key).is_some_and(|object| !object.is_terminating()));
+        let own = pruned(view, name);
+        let kept = Vec::from_iter(
+            own.into_iter()
+                .filter(|key| deferred_deletion::outlives_move(key) && siblings.declares(key)),
+        );
+        if !kept.is_empty() {
+            return Ok(Some(Command::Write(vec![keep(object, &kept)?])));
+        }
         if siblings.is_syncing(name)
             || !keys.is_empty() && siblings.unrendered(name, since).is_some()
         {

@@ -248,13 +248,25 @@ fn end(
     unit.status.observe(tip, seen_at);
     let observed = Op::Put { object: Object::of(&unit)?, expect: Expect::Any, part: Part::Status };
     unit.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
-    if !kept.is_empty() {
-        let paths = Vec::from_iter(kept.iter().map(Key::to_path)).join("\n");
-        unit.metadata.annotations.get_or_insert_default().insert(KEPT.to_owned(), paths);
-    }
+    add_kept(&mut unit, kept);
     let (key, uid) = (live.key().clone(), live.uid().to_owned());
     let mark = put(&unit, Expect::At(live.revision()))?;
     Ok(Command::Write(vec![mark, observed, Op::Delete { key, uid, grace_seconds: None }]))
+}
+
+/// Adds to the objects that a removed unit must not delete.
+pub(crate) fn keep(live: &Object, keys: &[Key]) -> Result<Op, ObjectError> {
+    let mut unit = live.view::<GitSource>().cloned().unwrap_or_default();
+    add_kept(&mut unit, keys);
+    put(&unit, Expect::At(live.revision()))
+}
+
+fn add_kept(unit: &mut GitSource, keys: &[Key]) {
+    for key in keys {
+        let paths =
+            unit.metadata.annotations.get_or_insert_default().entry(KEPT.to_owned()).or_default();
+        *paths += &format!("{}\n", key.to_path());
+    }
 }
 
 /// The objects that removed units must not delete: none if the prune limits allow them to delete

@@ -2,7 +2,7 @@
 //! unavailable.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use kinds::{BlockedRollback, Commit};
+use kinds::{BlockedRollback, Commit, CommitState, GitSource};
 use model::{CommitName, Key, Object, Problem};
 use state::{MAIN_SOURCE, View};
 
@@ -49,10 +49,18 @@ pub(super) fn warnings(view: &View, shown: &[Problem], only: Option<(&str, &str)
         messages
             .extend(crate::deletions::deferred(view, source).map(|text| of_source(source, &text)));
         messages.extend(status.dropped.iter().map(|dropped| of_source(source, dropped)));
+        let is_unit = view.get::<GitSource>("", source).is_some_and(|one| one.parent().is_some());
         let retained = status.retained.iter().filter_map(|path| Key::parse(path).ok());
         for key in retained.filter(|key| view.object(key).is_some() && view.origin(key).is_none()) {
+            if let Some(unit) = receiver(view, &key) {
+                messages.push(format!(
+                    "{key} is moving to unit {unit}, whose latest commit is not applied yet"
+                ));
+                continue;
+            }
+            let cause = if is_unit { "a rollback or a move" } else { "a rollback" };
             messages.push(format!(
-                "{key} was retained by a rollback and is not in Git: commit it again to adopt it, \
+                "{key} was retained by {cause} and is not in Git: commit it again to adopt it, \
                  or delete it with kubectl"
             ));
         }
@@ -71,4 +79,13 @@ pub(super) fn warnings(view: &View, shown: &[Problem], only: Option<(&str, &str)
         replaced_data(view).filter(|(key, _)| namespace.is_none_or(|n| key.namespace == n));
     messages.extend(replaced.map(|(claim, message)| format!("{claim} {message}")));
     messages.into_iter().map(|message| Problem { message, ..Problem::default() }).collect()
+}
+
+/// The unit whose waiting commit has an object.
+fn receiver(view: &View, key: &Key) -> Option<String> {
+    let mut commits = view.list::<Commit>(None).map(|(_, commit)| commit);
+    let adopts = |commit: &&Commit| {
+        commit.status.state == CommitState::Held && commit.status.adopted.contains(&key.to_path())
+    };
+    commits.find(adopts).map(|commit| commit.spec.source.clone())
 }

@@ -143,8 +143,9 @@ impl Outage {
     }
 }
 
+/// A commit with earlier faults reports them, and its source is degraded.
 fn is_healthy(commit: &Commit) -> bool {
-    commit.status.state == CommitState::Healthy
+    commit.status.state == CommitState::Healthy && !commit.status.has_earlier_faults()
 }
 
 /// Whether a workload should have a pod at all times.

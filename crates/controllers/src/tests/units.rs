@@ -312,7 +312,7 @@ fn removing_a_directory_prunes_its_unit_subject_to_the_prune_guard() {
         &["c"],
         &all,
         expect![[r#"
-            the commit deletes 8 of 10 objects, more than 50%: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push (the directories of team-a, team-b were removed)
+            the commit deletes 8 of 10 objects, more than 50%: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push (the directories of team-a, team-b were removed); what moved to another unit needs no approval once that unit is rendered
         "#]],
     );
     check_prune(json!({}), Some("yes"), &["c"], &all[2..], expect![""]);
