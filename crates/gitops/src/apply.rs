@@ -88,6 +88,11 @@ impl SourceSync {
                 let mut known = self.render_cache.lock().unwrap_or_else(PoisonError::into_inner);
                 known.iter_mut().for_each(|known| known.admitted(&commit));
             }
+            // Each attempt at a waiting commit ends here.
+            Verdict::Held
+                if awaited.is_some()
+                    && delivery::waiting::latest(view, source)
+                        .is_some_and(|(id, _)| id == commit) => {}
             Verdict::Held => tracing::info!(
                 event = "commit held", source, %commit, ?hold, ?awaited,
                 "the commit is on hold and is not applied yet"

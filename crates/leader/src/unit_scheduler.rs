@@ -95,6 +95,8 @@ struct UnitProgress {
     queued: Option<SyncCause>,
     /// The cause of the running sync, and the time until it counts as slow.
     running: Option<(SyncCause, Pause)>,
+    /// The revision of State when the last sync started.
+    revision: Option<model::Revision>,
     /// The cause of the last sync, if that failed.
     failed: Option<SyncCause>,
     is_postponed: bool,
@@ -383,6 +385,7 @@ impl UnitScheduler {
             let cause = progress.queued.take()?;
             if unit(view, name).is_some_and(|one| is_in(self.tip.as_ref(), one)) {
                 progress.running = Some((cause, Pause::new(now, SLOW_AFTER)));
+                progress.revision = Some(view.revision());
                 return Some(UnitWork::Sync(name.clone(), cause));
             }
         }
@@ -457,6 +460,10 @@ fn retry_at(
         let delay = match waiting::input(status) {
             ProblemReason::DependencyNotReady => {
                 siblings::unready_dependency(view, name, siblings).is_none().then_some(shortest)?
+            }
+            // A definition can only arrive with a change of State.
+            ProblemReason::DefinitionNotFound if progress.revision == Some(view.revision()) => {
+                return None;
             }
             _ => delay,
         };
