@@ -24,10 +24,12 @@ const UNITS: usize = 300;
 const STUCK: usize = 10;
 /// Pushes that are measured on each side, after a first push that is not measured.
 const PUSHES: usize = 20;
+/// The time between two pushes.
+const PAUSE: Duration = Duration::from_millis(1500);
 /// The time until the retries of the stuck units have reached their longest delay.
-const BACKOFF: Duration = Duration::from_secs(60);
+const BACKOFF: Duration = Duration::from_secs(30);
 /// How long the idle server is measured.
-const WATCHED: Duration = Duration::from_secs(60);
+const WATCHED: Duration = Duration::from_secs(30);
 
 /// A server with one source of units.
 struct Cluster {
@@ -89,7 +91,8 @@ impl Cluster {
 
     /// The milliseconds from the moved branch until the first unit has applied its change.
     async fn change(&mut self, round: usize) -> Result<f64> {
-        common::settle(&self.server).await?;
+        // The stuck units keep retrying, so the server never comes to rest.
+        tokio::time::sleep(PAUSE).await;
         self.tip =
             common::prepare(&self.repository, &self.tip, std::iter::once(map(0, round + 1)))?;
         let begun = Instant::now();
@@ -108,7 +111,7 @@ fn map(unit: usize, version: usize) -> (String, String) {
     (format!("app-{unit:03}/map.yaml"), text)
 }
 
-/// A file that needs a missing CRD or a missing repository, or is invalid.
+/// A file that needs a missing CRD, has an unusable base, or is invalid.
 fn stuck_file(unit: usize, dir: &Path) -> (String, String) {
     let (file, text) = match unit % 3 {
         0 => (

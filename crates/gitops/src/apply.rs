@@ -82,6 +82,9 @@ impl SourceSync {
         let (hold, problems) = (held.take(), problems.len());
         let awaited = awaited.take().map(|problem| problem.to_string());
         let verdict = commit_sync.verdict().unwrap_or(Verdict::Refused);
+        let earlier = delivery::waiting::latest(view, source).zip(awaited.as_ref());
+        let was_waiting =
+            earlier.is_some_and(|((_, status), input)| status.message.ends_with(input));
         match verdict {
             Verdict::Admitted => {
                 tracing::info!(event = "commit admitted", source, %commit);
@@ -89,10 +92,7 @@ impl SourceSync {
                 known.iter_mut().for_each(|known| known.admitted(&commit));
             }
             // Each attempt at a waiting commit ends here.
-            Verdict::Held
-                if awaited.is_some()
-                    && delivery::waiting::latest(view, source)
-                        .is_some_and(|(id, _)| id == commit) => {}
+            Verdict::Held if was_waiting => {}
             Verdict::Held => tracing::info!(
                 event = "commit held", source, %commit, ?hold, ?awaited,
                 "the commit is on hold and is not applied yet"
