@@ -329,7 +329,7 @@ fn removing_a_directory_prunes_its_unit_subject_to_the_prune_guard() {
         &[],
         &all,
         expect![[r#"
-            the commit contains no objects, but the cluster has 10: a commit without manifests never triggers pruning; check the branch and path, or delete the objects individually (the directories of team-a, team-b, team-c were removed)
+            the commit contains no objects, but the cluster has 10: a commit without manifests never triggers pruning; check the branch and path, or delete the objects individually (the directories of team-a, team-b, team-c were removed); what moved to another unit needs no approval once that unit is rendered
         "#]],
     );
     // Without pruning the unit is deleted, and its objects stay without a source.
