@@ -236,7 +236,7 @@ fn concurrent_api_writes_and_git_pushes_lose_no_updates() {
     assert_eq!(data.matches(&format!(":\"{}\"", rounds - 1)).count(), writers, "{data}");
 }
 
-/// The cluster must not apply a change whose commit the remote rejected.
+/// The cluster must not apply a change whose commit the remote rejected, unless it is operational.
 #[test]
 fn write_fails_without_effect_when_the_push_fails() {
     let name = "write_fails_without_effect_when_the_push_fails";

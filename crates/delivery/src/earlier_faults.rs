@@ -3,7 +3,7 @@
 //!
 //! Such a commit is `Healthy`, but has no `healthyAt` while the faults last. So the source is not
 //! `Ready`, and whatever waits for a healthy source, such as the workloads behind a failed hook,
-//! goes on waiting.
+//! continues to wait.
 
 use std::collections::BTreeSet;
 

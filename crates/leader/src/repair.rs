@@ -58,7 +58,7 @@ impl Repairer {
     }
 
     /// Notes that a task is under way until it has [`finished`](Self::finished); those of other
-    /// units go on.
+    /// units continue.
     pub fn started(&mut self, name: &str) {
         self.running.insert(name.to_owned());
     }
