@@ -184,6 +184,36 @@ fn claim_moves_between_units_and_with_its_directory_without_approval() {
 }
 
 #[test]
+fn units_swap_objects_in_one_commit() {
+    let Some(team) = start_with_claim() else { return };
+    let (claim_uid, map_uid) =
+        (claim(&team).split(' ').next().unwrap().to_owned(), uid(&team, "to"));
+
+    team.writes("apps/from/claim.yaml", &map("to", "team", "two"));
+    team.writes("apps/to/map.yaml", CLAIM);
+    is_healthy(&team, &team.pushes_all("the units swap"));
+
+    assert_eq!(claim(&team), format!("{claim_uid} team-to:apps/to/map.yaml:1"));
+    assert_eq!(uid(&team, "to"), map_uid);
+    assert_eq!(origin(&team, "to"), "team-from:apps/from/claim.yaml:1");
+}
+
+#[test]
+fn unit_gives_an_object_to_its_dependency() {
+    let Some(team) = start_with_claim() else { return };
+    let uid = claim(&team).split(' ').next().unwrap().to_owned();
+
+    team.writes("apps/from/.mainstay.yaml", "dependsOn: [to]\n");
+    team.writes("apps/from/map.yaml", &map("from", "team", "two"));
+    team.writes("apps/from/claim.yaml", "");
+    team.writes("apps/to/claim.yaml", CLAIM);
+    team.pushes_all("the claim moves to the dependency");
+
+    team.is("from", "two");
+    assert_eq!(claim(&team), format!("{uid} team-to:apps/to/claim.yaml:1"));
+}
+
+#[test]
 fn deletion_in_a_unit_is_approved_after_other_units_have_pushed() {
     let Some(team) = start_with_claim() else { return };
     team.writes("apps/from/claim.yaml", "");

@@ -110,8 +110,13 @@ pub fn candidate(
     }
     let mut pruning = Pruning::default();
     let mut approved = per_commit.approved.clone().unwrap_or_default();
+    let (removed, owned) = if problems.is_empty() {
+        removed(view, name, manifests, suspects)
+    } else {
+        Default::default()
+    };
     if problems.is_empty() {
-        let (mut keys, owned) = removed(view, name, manifests, suspects);
+        let mut keys = removed.clone();
         approved
             .extend(source_policy::left_behind(view, &Vec::from_iter(approved.iter().cloned())));
         let is_rollback = purpose::declared(&trailers) == CommitPurpose::Rollback;
@@ -221,6 +226,7 @@ pub fn candidate(
         releases: manifests.releases().cloned().collect(),
         counts: manifests.kinds().map(|(kind, count)| (kind.to_string(), count)).collect(),
         wanted,
+        removed,
         deletes,
         left,
         problems,

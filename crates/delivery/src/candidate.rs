@@ -66,6 +66,8 @@ pub struct Candidate {
     /// The objects of the commit that may differ from State, by key; the others are known to be
     /// unchanged.
     pub wanted: Vec<DesiredObject>,
+    /// The objects that the source owns and the commit no longer has, whatever becomes of them.
+    pub removed: Vec<Key>,
     /// The objects to delete: the source owned them, the commit no longer has them, and the prune
     /// guard allows it.
     pub deletes: Vec<Key>,

@@ -1,17 +1,21 @@
 //! Objects that move from one unit to another.
 //!
 //! A commit records the existing objects that it adopts, also while it is not applied. So the unit
-//! that has them knows from State that it does not delete them, and needs no approval.
+//! that has them knows from State that it does not delete them, and needs no approval. A commit
+//! that waits for another unit also records the objects that it releases, so that units which wait
+//! for each other's objects can continue.
 
 use std::collections::BTreeSet;
 
 use kinds::{Commit, CommitState, GitSource};
-use model::{CommitId, CommitName, Key, Object, Revision};
+use model::{CommitId, CommitName, Key, Object, ProblemReason, Revision};
 use state::{DesiredObject, View};
 
-/// Maximum number of adopted objects that a commit lists, since its record must fit in a Raft log
-/// entry.
-const ADOPTED_MAX: usize = 500;
+use crate::candidate::Candidate;
+
+/// Maximum number of adopted objects, and of released objects, that a commit lists, since its
+/// record must fit in a Raft log entry.
+pub(crate) const LISTED_MAX: usize = 500;
 
 /// The list for the record of a commit. Volumes and workloads come first.
 pub(crate) fn adopted(view: &View, source: &str, wanted: &[DesiredObject]) -> Vec<String> {
@@ -20,7 +24,16 @@ pub(crate) fn adopted(view: &View, source: &str, wanted: &[DesiredObject]) -> Ve
         keys.filter(|key| view.object(key).is_some() && view.origin_in(source, key).is_none()),
     );
     keys.sort_by_key(|key| !crate::deletion::is_volume(key) && !kinds::is_workload(key));
-    keys.into_iter().take(ADOPTED_MAX).map(Key::to_path).collect()
+    keys.into_iter().take(LISTED_MAX).map(Key::to_path).collect()
+}
+
+/// The list for the record of a waiting commit. It is empty unless the commit waits for a unit.
+pub(crate) fn released(candidate: &Candidate) -> Vec<String> {
+    let waits_for_unit = candidate.awaited.as_ref().is_some_and(|problem| {
+        matches!(problem.reason(), ProblemReason::UnitPending | ProblemReason::DependencyNotReady)
+    });
+    let keys = candidate.removed.iter().filter(|_| waits_for_unit && candidate.is_complete);
+    keys.take(LISTED_MAX).map(Key::to_path).collect()
 }
 
 /// The latest commits of a source's units that are not applied, and would adopt objects.

@@ -16,7 +16,9 @@ use state::View;
 use crate::{
     admit, approval,
     candidate::{Candidate, changes_nothing},
-    deferred_deletion, source_order,
+    deferred_deletion,
+    moves::LISTED_MAX,
+    source_order, waiting,
 };
 
 /// How long before its removal from one unit an object may have been added to another. A unit that
@@ -158,8 +160,9 @@ fn awaited_sibling(view: &View, candidate: &Candidate, siblings: &Siblings) -> O
             .origin(key)
             .map(|origin| origin.source.as_str())
             .filter(|owner| *owner != unit && siblings.0.contains_key(*owner))?;
-        Some(if waits_for(view, owner, unit) {
-            format!("unit {owner} still has {key}, and waits for this unit: move objects in one direction at a time, and not to a unit in `dependsOn`")
+        let released = waiting::latest(view, owner).map_or(0, |(_, status)| status.released.len());
+        Some(if released == LISTED_MAX {
+            format!("unit {owner} still has {key}, and releases only {LISTED_MAX} objects while it waits: move fewer objects in one commit")
         } else {
             format!("unit {owner} still has {key}, and its latest commit is not applied")
         })
@@ -167,18 +170,6 @@ fn awaited_sibling(view: &View, candidate: &Candidate, siblings: &Siblings) -> O
     moving.or_else(|| {
         Some(format!("unit {} may provide what this commit lacks", siblings.syncing(unit)?))
     })
-}
-
-/// Whether a unit cannot apply its latest commit before `other` has applied its own.
-fn waits_for(view: &View, unit: &str, other: &str) -> bool {
-    let latest = crate::waiting::latest(view, unit);
-    let mut adopted = latest
-        .iter()
-        .flat_map(|(_, status)| &status.adopted)
-        .filter_map(|path| Key::parse(path).ok());
-    view.get::<GitSource>("", unit)
-        .is_some_and(|one| one.spec.depends_on.iter().any(|name| name == other))
-        || adopted.any(|key| view.origin_in(other, &key).is_some())
 }
 
 fn may_have_objects(other: &str) -> String {

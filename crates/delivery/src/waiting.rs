@@ -87,6 +87,7 @@ pub fn record_wait(
         reason: reason.to_owned(),
         message,
         problems: source_policy::first(&candidate.problems).to_vec(),
+        released: crate::moves::released(candidate),
         timings: CommitTimings {
             seen_at: Some(first_seen(view, candidate)),
             ..CommitTimings::default()

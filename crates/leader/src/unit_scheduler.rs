@@ -97,6 +97,8 @@ struct UnitProgress {
     running: Option<(SyncCause, Pause)>,
     /// The revision of State when the last sync started.
     revision: Option<model::Revision>,
+    /// The first revision that has the result of the last sync that counts for its siblings.
+    recorded_in: Option<model::Revision>,
     /// The cause of the last sync, if that failed.
     failed: Option<SyncCause>,
     is_postponed: bool,
@@ -118,6 +120,12 @@ impl UnitProgress {
 
     fn is_syncing(&self) -> bool {
         self.queued.max(self.running.map(|(cause, _)| cause)) > Some(SyncCause::Retry)
+    }
+
+    /// Whether a View lacks the result of the unit. A sibling decides with the View that it took
+    /// before it rendered, and the unit may have ended a sync since.
+    fn is_syncing_in(&self, view: &View) -> bool {
+        self.is_syncing() || self.recorded_in > Some(view.revision())
     }
 }
 
@@ -288,7 +296,7 @@ impl UnitScheduler {
         let pending = self.units.iter().filter_map(|(name, progress)| {
             let recorded =
                 unit(view, name).and_then(|one| siblings::unapplied_since(view, name, one));
-            let is_syncing = progress.is_syncing();
+            let is_syncing = progress.is_syncing_in(view);
             let is_unrecorded = progress.is_postponed || progress.failed.is_some();
             let seen_at =
                 recorded.max(progress.changed_at.filter(|_| is_unrecorded).map(|at| at.0));
@@ -332,12 +340,15 @@ impl UnitScheduler {
         unit.awaits_sibling && is_recent && siblings.syncing(&name).is_some()
     }
 
-    /// Records the end of a unit's sync.
-    pub fn finished(&mut self, name: &str, outcome: UnitOutcome, now: Timestamp) {
+    /// Records the end of a unit's sync. The View must reflect its result.
+    pub fn finished(&mut self, view: &View, name: &str, outcome: UnitOutcome, now: Timestamp) {
         let unit = self.units.entry(name.to_owned()).or_default();
         let cause = unit.running.take().map(|(cause, _)| cause);
         unit.pause = Some(Pause::new(now, poll_after(REASON_EVERY, unit.attempts, 0.0)));
         unit.attempts += 1;
+        if cause > Some(SyncCause::Retry) || outcome == UnitOutcome::Applied {
+            unit.recorded_in = Some(view.revision());
+        }
         match outcome {
             UnitOutcome::Applied => {
                 (unit.declared, unit.awaits_sibling) = (None, false);
@@ -418,7 +429,7 @@ impl UnitScheduler {
         {
             return Ok(Some(command));
         }
-        let is_open = self.units.keys().any(|name| self.is_pending(name));
+        let is_open = self.units.values().any(|unit| unit.is_syncing_in(view) || unit.is_postponed);
         match &self.tip {
             Some(CurrentTip { id, seen_at, problems: Some(problems), .. }) if !is_open => {
                 units::ended(view, &self.source, id, *seen_at, TipOutcome::Seen(problems.clone()))

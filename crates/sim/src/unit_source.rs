@@ -57,7 +57,8 @@ impl World {
                 }
                 Some(UnitWork::Sync(unit, cause)) => {
                     let outcome = self.sync_unit(&mut scheduler, &unit, cause, &tip)?;
-                    scheduler.finished(&unit, outcome, now);
+                    let view = self.view().ok_or_else(|| not_recorded("leadership lost"))?;
+                    scheduler.finished(&view, &unit, outcome, now);
                 }
             }
         }

@@ -58,7 +58,7 @@ impl State {
         context: &mut Context,
     ) -> Result<(), Refusal> {
         let mut problems = Vec::new();
-        for part in parts {
+        for mut part in parts {
             let merged = part.merged.unwrap_or_default();
             if part.part == 0 {
                 let record = &part.record;
@@ -73,6 +73,13 @@ impl State {
                     .try_for_each(|git_source| self.put_status(git_source, Expect::Any))?;
             }
             problems.extend(merged.problems);
+            if context.version >= HANDOVER_SINCE {
+                // Another source may have adopted an object since the commit was validated. Only
+                // the main source deletes the objects of others, together with their sources.
+                let is_own = |key: &Key| self.view.origin_in(&source, key).is_some();
+                part.deletes.retain(|key| source == MAIN_SOURCE || is_own(key));
+                part.left.retain(is_own);
+            }
             let sources: Vec<Key> =
                 part.deletes.iter().filter(|key| key.is::<GitSource>()).cloned().collect();
             for key in part.deletes {

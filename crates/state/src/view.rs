@@ -452,13 +452,25 @@ impl View {
         named.is_some_and(|named| named == to || parent() == Some(named))
     }
 
-    /// As [`claimed`](Self::claimed), unless the owner hands the object over.
-    pub fn ownership_conflict(&self, desired: &DesiredObject) -> Option<Problem> {
-        let is_handed_over = || {
-            let live = self.object(desired.object.key());
-            live.is_some_and(|live| self.is_handed_over(live, &desired.origin.source))
+    /// Whether the latest commit of the unit that owns an object waits, and releases the object to
+    /// `to`, a unit of the same source.
+    fn is_released(&self, key: &Key, to: &str) -> bool {
+        let released = || {
+            let owner = self.origin(key)?.source.as_str();
+            let unit = self.get::<GitSource>("", owner)?;
+            let is_sibling = unit.parent()? == self.get::<GitSource>("", to)?.parent()?;
+            let latest = CommitId::parse(unit.status.observed_commit.as_deref()?)?;
+            let status = &self.commit_of(owner, &latest)?.status;
+            (is_sibling && status.is_waiting()).then_some(&status.released)
         };
-        self.claimed(desired).filter(|_| !is_handed_over())
+        released().is_some_and(|paths| paths.contains(&key.to_path()))
+    }
+
+    /// As [`claimed`](Self::claimed), unless the owner hands the object over or has released it.
+    pub fn ownership_conflict(&self, desired: &DesiredObject) -> Option<Problem> {
+        let (key, to) = (desired.object.key(), desired.origin.source.as_str());
+        let is_handed_over = || self.object(key).is_some_and(|live| self.is_handed_over(live, to));
+        self.claimed(desired).filter(|_| !is_handed_over() && !self.is_released(key, to))
     }
 
     /// Every object of one source, with its origin.

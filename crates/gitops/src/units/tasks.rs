@@ -118,9 +118,10 @@ impl UnitSync {
             }
             outcome = result.unwrap_or(UnitOutcome::Failed);
         }
-        self.schedule(|scheduler| scheduler.finished(&name, outcome, clock::now()));
+        let view = self.view();
+        self.schedule(|scheduler| scheduler.finished(&view, &name, outcome, clock::now()));
         // The removal of a directory needs no approval if its objects have moved here.
-        if !was_adopting && delivery::moves::is_adopting(&self.view(), &name) {
+        if !was_adopting && delivery::moves::is_adopting(&view, &name) {
             self.top.nudge().notify_one();
         }
     }

@@ -178,6 +178,10 @@ pub struct CommitStatus {
     /// paths. If the commit is not applied, it would adopt them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub adopted: Vec<String>,
+    /// While the commit waits for another unit: the objects that it removes from its own, as object
+    /// paths. The other units of its source may adopt them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub released: Vec<String>,
     /// The rollout failure that caused the commit to be rolled back. The commit is not applied
     /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -32,6 +32,7 @@ fn large_commit() -> Candidate {
         on_failure: None,
         counts: Default::default(),
         wanted,
+        removed: Vec::new(),
         deletes: Vec::new(),
         left: Vec::new(),
         problems: Vec::new(),

@@ -6,6 +6,7 @@ mod drive;
 mod notify;
 mod push_limit;
 mod session;
+mod units;
 
 use std::time::Duration;
 
