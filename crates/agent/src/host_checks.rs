@@ -107,7 +107,9 @@ impl Checker {
 
 /// A full disk is not this fault: it is disk pressure, and evictions may end it.
 async fn directory(dir: &Path) -> Result<(), String> {
-    match tokio::fs::write(dir.join(".writable"), b"").await {
+    // Opening fails on a read-only or shut-down file system, and keeps an idle disk idle.
+    let mut options = tokio::fs::OpenOptions::new();
+    match options.write(true).create(true).truncate(false).open(dir.join(".writable")).await {
         Err(error)
             if !matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) =>
         {

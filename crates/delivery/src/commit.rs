@@ -11,19 +11,15 @@ use std::{
 };
 
 use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
-use k8s_openapi::api::{
-    coordination::v1::Lease,
-    core::v1::{Event, Node},
-};
 use kinds::{
     Commit, CommitState, CommitStatus, GitSource, RevertState, RolloutState, UnpushedCommits,
-    node_fault,
 };
 use model::{CommitId, CommitName, GroupKind, Key, Object, Timestamp};
-use state::{Change, Command, Head, OutboxItem, View};
+use state::{Command, Head, OutboxItem, View};
 
 use crate::{
-    blocked, canaries, commit_conditions, commit_timings, earlier_faults, failure,
+    affected_commits, blocked, canaries, commit_conditions, commit_timings, earlier_faults,
+    failure,
     failure::{PROBLEMS_MAX, RevertOutcome},
     health::{AWAY_SECONDS, NODE_FAULT, health_summary, is_current, unconfirmed},
     host_fault::FaultyNodes,
@@ -44,43 +40,10 @@ const UNIT_COMMITS_MAX: usize = 10;
 
 /// Updates the state of commits.
 pub const CONTROLLER: Controller =
-    Controller { name: "commit-controller", affected, all, reconcile };
+    Controller { name: "commit-controller", affected: affected_commits::by, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<Commit>(), None).map(|o| o.key().clone()).collect()
-}
-
-fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
-    let head_key = |source: &str, head: &Head| key_of(&CommitName::new(source, &head.commit));
-    if change.key.is::<Commit>() {
-        let Some(name) = CommitName::parse(&change.key.name) else { return BTreeSet::new() };
-        let Some(head) = view.head_of(&name.source) else {
-            return controller_core::still(&change.key, view);
-        };
-        // A new head supersedes the commits before it.
-        if head.commit == name.id && head.revision >= change.revision {
-            return keys_of(view, &name.source);
-        }
-        let keys = [change.key.clone(), head_key(&name.source, head)].into_iter();
-        return keys.filter(|key| view.object(key).is_some()).collect();
-    }
-    if change.key.is::<GitSource>() && change.new.is_none() {
-        return keys_of(view, &change.key.name);
-    }
-    let [old, new] = [&change.old, &change.new].map(|node| {
-        let node = node.as_ref().and_then(Object::view);
-        let doubts = Vec::from_iter(node.into_iter().flat_map(node_fault::casting_doubt));
-        (node.and_then(node_fault::is_ready) == Some(false), doubts)
-    });
-    let silent = change.key.is::<Event>()
-        || change.key.is::<Lease>()
-        || change.key.is::<Node>() && old == new;
-    let keys = view.heads().filter(|_| !silent).map(|(source, head)| head_key(source, head));
-    keys.filter(|key| view.object(key).is_some()).collect()
-}
-
-fn keys_of(view: &View, source: &str) -> BTreeSet<Key> {
-    view.commits_of(source).map(|(_, object, _)| object.key().clone()).collect()
 }
 
 fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {

@@ -7,6 +7,7 @@
 //! reading Git, running pods.
 
 pub mod admit;
+mod affected_commits;
 pub mod approval;
 pub mod blocked;
 pub mod canaries;

@@ -43,6 +43,7 @@ fn adopting<'a>(
 ) -> impl Iterator<Item = (&'a str, &'a Object, &'a Commit)> {
     let units = view.list::<GitSource>(None).filter(move |(object, unit)| {
         !object.is_terminating()
+            && !unit.has_applied_latest()
             && unit.parent().is_some_and(|own| parent.is_none_or(|parent| parent == own))
     });
     units.filter_map(|(object, unit)| {

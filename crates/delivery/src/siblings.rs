@@ -77,6 +77,9 @@ impl Siblings {
 
 /// When the latest commit of a unit was first seen, if it is rejected or held.
 pub fn unapplied_since(view: &View, name: &str, unit: &GitSource) -> Option<i64> {
+    if unit.has_applied_latest() {
+        return None;
+    }
     let latest = CommitId::parse(unit.status.observed_commit.as_deref()?)?;
     let status = &view.commit_of(name, &latest)?.status;
     let is_unapplied = unit.status.refused_commit.is_some() || status.state == CommitState::Held;

@@ -54,7 +54,13 @@ impl Tip {
                 .filter_map(|base| Some(self.folders.get_key_value(base)?.0.as_str()))
                 .collect()
         };
-        let names = || self.folders.keys().map(String::as_str);
+        // Most directories name no other.
+        let names = || {
+            self.folders
+                .iter()
+                .filter(|(_, one)| !one.names.is_empty())
+                .map(|(name, _)| name.as_str())
+        };
         let named: BTreeSet<&str> = names().flat_map(bases).collect();
         // The search starts at directories that no other directory names, so that two directories
         // that name each other are not both left out silently.

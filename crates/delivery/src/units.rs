@@ -10,7 +10,7 @@ use controller_core::{
     Controller, Inputs, ReconcileResult,
     batch::{Batch, controlled_by},
 };
-use kinds::{GitSource, GitSourceUnits, PruneSpec};
+use kinds::{GitSource, GitSourceSpec, GitSourceUnits, PruneSpec};
 use model::{CommitId, Key, Object, ObjectError, Problem, Timestamp};
 use render::PruneOptions;
 use state::{Change, Command, Expect, Op, Part, View};
@@ -112,16 +112,19 @@ pub fn plan(
             planned.problems.push(problem(path, misnamed(source, folder)));
             continue;
         };
-        let mut unit = GitSource::named(&name);
-        unit.metadata.owner_references = Some(vec![controlled_by(object)]);
-        unit.spec = parent.spec.of_unit(folder);
+        let mut spec = parent.spec.of_unit(folder);
         let dependencies = unit_settings::dependencies(tip, &folders, folder).unwrap_or_default();
-        unit.spec.depends_on = dependencies
+        spec.depends_on = dependencies
             .into_iter()
             .filter_map(|other| GitSource::unit_name(source, other))
             .collect();
+        let create = |spec| {
+            let mut unit = GitSource { spec, ..GitSource::named(&name) };
+            unit.metadata.owner_references = Some(vec![controlled_by(object)]);
+            put(&unit, Expect::Absent)
+        };
         match view.object(&Key::of::<GitSource>("", &name)) {
-            None if is_within_limit => batch.push(put(&unit, Expect::Absent)?),
+            None if is_within_limit => batch.push(create(spec)?),
             None => {}
             Some(live) if !is_unit_of(live, source) => {
                 planned.problems.push(problem(path, clash(view, live)));
@@ -129,9 +132,9 @@ pub fn plan(
             // The directory is back before its objects were deleted: the new unit adopts them.
             Some(live) if live.is_terminating() => {
                 planned.commands.push(Command::Write(vec![release(live)?]));
-                batch.push(put(&unit, Expect::Absent)?);
+                batch.push(create(spec)?);
             }
-            Some(live) => batch.extend(followed(live, &unit)?),
+            Some(live) => batch.extend(followed(live, spec)?),
         }
         wanted.insert(name);
     }
@@ -228,11 +231,11 @@ fn put(unit: &GitSource, expect: Expect) -> Result<Op, ObjectError> {
 }
 
 /// The change that gives a unit the spec that its source sets; `None` when the unit already has it.
-fn followed(live: &Object, wanted: &GitSource) -> Result<Option<Op>, ObjectError> {
-    let Some(unit) = live.view::<GitSource>().filter(|unit| unit.spec != wanted.spec) else {
+fn followed(live: &Object, spec: GitSourceSpec) -> Result<Option<Op>, ObjectError> {
+    let Some(unit) = live.view::<GitSource>().filter(|unit| unit.spec != spec) else {
         return Ok(None);
     };
-    let unit = GitSource { spec: wanted.spec.clone(), ..unit.clone() };
+    let unit = GitSource { spec, ..unit.clone() };
     put(&unit, Expect::At(live.revision())).map(Some)
 }
 

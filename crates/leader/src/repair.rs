@@ -6,7 +6,8 @@ use std::{
 };
 
 use delivery::{drift, rollback, units};
-use model::{CommitName, Key, Timestamp};
+use kinds::GitSource;
+use model::{CommitName, Key, Object, Timestamp};
 use state::View;
 
 use super::pause::Pause;
@@ -51,10 +52,17 @@ impl Repairer {
         }
     }
 
-    /// The source and its units.
+    /// The source and those of its units that may need a repair.
     fn names<'a>(&'a self, view: &'a View) -> impl Iterator<Item = &'a str> {
-        let units = units::of(view, &self.source).map(|(unit, _)| unit.key().name.as_str());
-        units.chain([self.source.as_str()]).filter(|name| !self.running.contains(*name))
+        let lost = view.drifted().filter_map(|key| Some(view.origin(key)?.source.as_str()));
+        let failed = view.due_reverts().map(|(_, bad)| bad.source.as_str());
+        let is_own = |name: &&str| {
+            let is_removed =
+                || view.object(&Key::of::<GitSource>("", name)).is_some_and(Object::is_terminating);
+            *name == self.source || units::belongs(view, name, &self.source) && !is_removed()
+        };
+        let names = BTreeSet::from_iter(lost.chain(failed)).into_iter();
+        names.filter(is_own).filter(|name| !self.running.contains(*name))
     }
 
     /// Notes that a task is under way until it has [`finished`](Self::finished); those of other

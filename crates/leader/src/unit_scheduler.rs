@@ -293,9 +293,13 @@ impl UnitScheduler {
 
     /// The units whose latest files are not applied.
     pub fn siblings(&self, view: &View) -> Siblings {
+        let unapplied = units::of(view, &self.source).filter_map(|(object, one)| {
+            let name = object.key().name.as_str();
+            Some((name, siblings::unapplied_since(view, name, one)?))
+        });
+        let unapplied = BTreeMap::from_iter(unapplied);
         let pending = self.units.iter().filter_map(|(name, progress)| {
-            let recorded =
-                unit(view, name).and_then(|one| siblings::unapplied_since(view, name, one));
+            let recorded = unapplied.get(name.as_str()).copied();
             let is_syncing = progress.is_syncing_in(view);
             let is_unrecorded = progress.is_postponed || progress.failed.is_some();
             let seen_at =
@@ -384,6 +388,8 @@ impl UnitScheduler {
         };
         let has_room = |cause: SyncCause| match cause {
             SyncCause::Retry => retries.len() < RETRIES_MAX,
+            // Each push checks the stuck units again, which must not compete with its changes.
+            SyncCause::Recheck if starting(SyncCause::Change) > 0 => false,
             cause => {
                 others.len() < RUNNING_MAX && starting(cause.min(SyncCause::Change)) < STARTING_MAX
             }
@@ -409,14 +415,14 @@ impl UnitScheduler {
         siblings: &Siblings,
         now: Timestamp,
     ) -> Vec<(String, Timestamp)> {
-        let all = units::of(view, &self.source).filter(|(_, one)| is_in(self.tip.as_ref(), one));
+        let all = units::of(view, &self.source);
         let idle = UnitProgress::default();
         let retry = |(object, one): (&model::Object, &GitSource)| {
             let name = object.key().name.as_str();
             let progress = self.units.get(name).unwrap_or(&idle);
             let is_idle = progress.queued.is_none() && progress.running.is_none();
             let at = is_idle.then(|| retry_at(view, name, one, progress, siblings, now))??;
-            Some((name.to_owned(), at))
+            is_in(self.tip.as_ref(), one).then(|| (name.to_owned(), at))
         };
         all.filter_map(retry).collect()
     }
@@ -464,6 +470,12 @@ fn retry_at(
     if progress.is_postponed {
         let recorded_at = progress.changed_at.map(|at| Pause::new(at, UNRECORDED_WAIT_MAX));
         return end(recorded_at.filter(|_| siblings.syncing(name).is_some()));
+    }
+    if progress.failed.is_none()
+        && unit.has_applied_latest()
+        && source_policy::is_validated(name, unit)
+    {
+        return None;
     }
     if let Some((_, status)) = waiting::latest(view, name).filter(|_| progress.failed.is_none()) {
         let delay = waiting::retry_delay(status);

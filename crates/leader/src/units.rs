@@ -58,8 +58,11 @@ pub fn sync_need(
     let judged = judged.and_then(|judged| CommitId::parse(judged.commit.as_deref()?));
     let Some(judged) = judged else { return SyncNeed::Yes };
     // A commit that waits for an input has its own retries.
-    let is_unblocked =
-        || is_news(view, name, &judged, now) && waiting::latest(view, name).is_none();
+    let is_unblocked = || {
+        !unit.has_applied_latest()
+            && is_news(view, name, &judged, now)
+            && waiting::latest(view, name).is_none()
+    };
     if judged == tip.commit {
         return if is_unblocked() { SyncNeed::Yes } else { SyncNeed::No };
     }
@@ -68,10 +71,12 @@ pub fn sync_need(
     }
     let differs = files.differs_elsewhere(name, &judged);
     let is_refused = unit.status.refused_commit.is_some();
-    let waits = view.commit_of(name, &judged).is_some_and(|commit| {
-        commit.status.failure.is_some() || commit.status.state == CommitState::Held
-    });
-    if differs == Some(true) || (is_refused || waits) && tip.requests_revalidation() {
+    let waits = || {
+        view.commit_of(name, &judged).is_some_and(|commit| {
+            commit.status.failure.is_some() || commit.status.state == CommitState::Held
+        })
+    };
+    if differs == Some(true) || tip.requests_revalidation() && (is_refused || waits()) {
         return SyncNeed::Yes;
     }
     let own = format!("{}/", unit.spec.path);

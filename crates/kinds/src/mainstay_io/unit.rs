@@ -56,6 +56,17 @@ impl GitSource {
         fits.then_some(name)
     }
 
+    /// Whether the latest commit that was evaluated for this source is its applied commit.
+    pub fn has_applied_latest(&self) -> bool {
+        let status = &self.status;
+        let judged = status.judged.as_ref().and_then(|judged| judged.commit.as_ref());
+        status.refused_commit.is_none()
+            && judged.is_some()
+            && [&status.observed_commit, &status.admitted_commit]
+                .iter()
+                .all(|id| id.as_ref() == judged)
+    }
+
     /// The source that this unit belongs to; `None` for a source that is not a unit.
     pub fn parent(&self) -> Option<&str> {
         let mut owners = self.metadata.owner_references.iter().flatten();
