@@ -97,7 +97,9 @@ async fn one(
         Some(release) => format!("source {source} has no Helm release {release}"),
         None => format!("source {source} has not been fetched yet"),
     };
-    report.map(Json).ok_or_else(|| Failure::not_found(missing()))
+    let mut report = report.ok_or_else(|| Failure::not_found(missing()))?;
+    crate::container_output::add_to_commits(&view, &user, &mut report.commits);
+    Ok(Json(report))
 }
 
 async fn sync(

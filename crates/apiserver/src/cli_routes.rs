@@ -30,7 +30,7 @@ use super::{
     gzip,
     streams::log::{self, LogRequest},
 };
-use crate::{PromoteRequest, RollbackRequest, previews};
+use crate::{PromoteRequest, RollbackRequest, container_output, previews};
 
 pub use crate::backend::RollbackReport;
 
@@ -107,11 +107,15 @@ async fn overview(
     Extension(user): Extension<User>,
     Query(query): Query<ListQuery>,
 ) -> Json<Overview> {
-    if let Some(namespace) = &query.namespace {
-        return Json(reports(&api.view(), &user, namespace).overview().at(api.backend.now()));
-    }
-    let log = api.backend.servers().await;
-    Json(report::overview(&api.view(), log).at(api.backend.now()))
+    let mut overview = match &query.namespace {
+        Some(namespace) => reports(&api.view(), &user, namespace).overview(),
+        None => {
+            let log = api.backend.servers().await;
+            report::overview(&api.view(), log)
+        }
+    };
+    container_output::add_to_commits(&api.view(), &user, &mut overview.commits);
+    Json(overview.at(api.backend.now()))
 }
 
 #[derive(Deserialize)]
@@ -157,7 +161,9 @@ async fn commits(
     if let Some(namespace) = query.namespace.filter(|_| query.source == MAIN_SOURCE) {
         return Ok(Json(reports(&api.view(), &user, &namespace).main_history()));
     }
-    Ok(Json(report::history(&api.view(), &query.source)))
+    let mut commits = report::history(&api.view(), &query.source);
+    container_output::add_to_commits(&api.view(), &user, &mut commits);
+    Ok(Json(commits))
 }
 
 /// Rejects an unknown source.
@@ -203,6 +209,7 @@ struct WaitQuery {
 
 async fn wait(
     State(api): State<Api>,
+    Extension(user): Extension<User>,
     Path(commit): Path<String>,
     Query(query): Query<WaitQuery>,
 ) -> Result<Json<WaitReport>, Failure> {
@@ -238,6 +245,7 @@ async fn wait(
     if last.commit.is_empty() {
         last = report(&api.view(), None);
     }
+    container_output::add(&api.view(), &user, &mut last.crashes);
     // A smoke test may follow at once.
     if last.outcome == WaitOutcome::Healthy && !limit.is_zero() {
         api.backend.programmed(&api.view()).await;
@@ -542,7 +550,10 @@ async fn why(
     }
     let verdicts = |pod: &Object| api.backend.verdicts(&view, pod);
     let steps = report::why(&view, object.key(), &verdicts);
-    steps.map(Json).ok_or_else(|| Failure::not_found(format!("{} not found", object.key())))
+    let mut steps =
+        steps.ok_or_else(|| Failure::not_found(format!("{} not found", object.key())))?;
+    container_output::restrict(&view, &user, &object.key().namespace, &mut steps);
+    Ok(Json(steps))
 }
 
 /// Denies a user who has no rule for the path and cannot read the queried objects.

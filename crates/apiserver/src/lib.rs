@@ -41,6 +41,7 @@ mod canaries;
 mod changes;
 pub mod cli_routes;
 mod codec;
+mod container_output;
 mod context;
 mod conversion;
 mod discovery;

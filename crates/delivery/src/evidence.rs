@@ -1,8 +1,15 @@
 //! Collects diagnostics about failed workloads for the revert's commit message.
+//!
+//! They go to Git, so they have the output of containers only if the source asks for it, and only
+//! from events, which the agent has redacted.
 
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
+use kinds::{
+    GitSource,
+    container_output::{runtime_message, without_output},
+};
 use model::{Key, Object, Problem};
 use state::View;
 
@@ -17,14 +24,16 @@ const PODS_MAX: usize = 2;
 
 /// The diagnostics for a failure: the workloads' problems, their container terminations, and the
 /// warning events of their pods.
-pub(crate) fn evidence(view: &View, failed: &[(&Key, &Problem)]) -> Vec<String> {
+pub(crate) fn evidence(view: &View, source: &str, failed: &[(&Key, &Problem)]) -> Vec<String> {
+    let has_output =
+        view.get::<GitSource>("", source).is_some_and(|one| one.spec.publish_container_output);
     let mut lines: Vec<String> = failed.iter().map(|(_, problem)| problem.to_string()).collect();
     for object in failed.iter().filter_map(|(key, _)| view.object(key)) {
         // The pods of the earlier version did not cause the failure.
         let newest = Some(crate::health::version(view, object)).filter(|pods| !pods.is_empty());
         for pod in newest.unwrap_or_else(|| newest_pods(view, object)).into_iter().take(PODS_MAX) {
             lines.extend(endings(pod));
-            lines.extend(warnings(view, pod));
+            lines.extend(warnings(view, pod, has_output));
         }
     }
     let mut seen = BTreeSet::new();
@@ -46,8 +55,8 @@ fn ending(pod: &str, container: &ContainerStatus) -> Option<String> {
         state.as_ref().and_then(|s| s.terminated.clone())
     };
     let ended = ended(&container.state).or_else(|| ended(&container.last_state))?;
-    let words = ended.message.unwrap_or_default();
-    let words = if words.is_empty() { words } else { format!(": {}", words.trim_end()) };
+    let words = runtime_message(&ended);
+    let words = if words.is_empty() { String::new() } else { format!(": {}", words.trim_end()) };
     Some(format!(
         "pod {pod}, container {}: exit code {}, restarted {} times{words}",
         container.name, ended.exit_code, container.restart_count
@@ -55,7 +64,7 @@ fn ending(pod: &str, container: &ContainerStatus) -> Option<String> {
 }
 
 /// The warnings about a pod.
-fn warnings(view: &View, pod: &Object) -> Vec<String> {
+fn warnings(view: &View, pod: &Object, has_output: bool) -> Vec<String> {
     let about = |event: &Event| {
         event.type_.as_deref() == Some("Warning")
             && event.involved_object.uid.as_deref() == Some(pod.uid())
@@ -67,6 +76,7 @@ fn warnings(view: &View, pod: &Object) -> Vec<String> {
         };
         let reason = event.reason.as_deref().unwrap_or_default();
         let message = event.message.as_deref().unwrap_or_default();
+        let message = if has_output { message } else { without_output(reason, message) };
         format!("pod {}: {reason}: {message}{often}", pod.key().name)
     };
     let namespace = Some(pod.key().namespace.as_str());

@@ -149,7 +149,7 @@ pub(crate) fn of(
         commits: commits.iter().map(|(id, _)| id.to_string()).collect(),
         objects: objects.iter().map(Key::to_path).collect(),
         namespaces: namespaces.into_iter().collect(),
-        evidence: evidence(view, &problems),
+        evidence: evidence(view, &name.source, &problems),
         revert,
         ..CommitFailure::default()
     })

@@ -102,5 +102,5 @@ fn container_state(container: &ContainerStatus, init: bool) -> Option<(String, S
     }
     let fallback = || format!("ExitCode:{}", ended.exit_code);
     let reason = ended.reason.clone().filter(|r| !r.is_empty()).unwrap_or_else(fallback);
-    Some((reason, ended.message.clone().unwrap_or_default()))
+    Some((reason, kinds::container_output::runtime_message(ended).to_owned()))
 }

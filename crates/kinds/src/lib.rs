@@ -89,7 +89,7 @@ pub use core::{
         },
         container::of_ephemeral,
         defaults::is_same_template,
-        only_by_own_path, qos_class, rejected_at,
+        only_by_own_path, output as container_output, qos_class, rejected_at,
         waiting_reason::{ContainerProblem, ailment, steady},
     },
     service::{ip_family, needs_cluster_ip, needs_node_ports},

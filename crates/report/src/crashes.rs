@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::Event;
-use kinds::{CommitStatus, RolloutState};
-use model::CommitId;
+use kinds::{
+    CommitStatus, RolloutState,
+    container_output::{CRASHED, without_output},
+};
+use model::{CommitId, Key};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::View;
@@ -17,15 +20,38 @@ pub struct Crash {
     pub container: String,
     /// The exit code.
     pub exit_code: i32,
-    /// The last output of the container.
+    /// The last output of the container. In a commit it is present only for users who may read
+    /// logs, unless the source publishes it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub output: String,
     /// In the evidence of a commit: the pods of one workload that crashed in this way.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pods: Vec<String>,
+    /// The namespaces in which these pods may have been.
+    #[serde(skip)]
+    pub(crate) namespaces: BTreeSet<String>,
 }
 
 impl Crash {
+    /// Adds the output from the events of the pods, if the user may read logs in their namespace.
+    pub fn add_output(&mut self, view: &View, may_read_logs: impl Fn(&str) -> bool) {
+        let namespaces = self.namespaces.iter().filter(|namespace| may_read_logs(namespace));
+        let events = namespaces.flat_map(|namespace| view.list::<Event>(Some(namespace)));
+        let is_of_pods = |event: &&Event| {
+            event.reason.as_deref() == Some(CRASHED)
+                && event.involved_object.name.as_ref().is_some_and(|pod| self.pods.contains(pod))
+        };
+        let mut crashes = events
+            .map(|(_, event)| event)
+            .filter(is_of_pods)
+            .filter_map(|event| Self::of_event(event.message.as_deref()?));
+        let found = crashes
+            .find(|one| (&one.container, one.exit_code) == (&self.container, self.exit_code));
+        if let Some(found) = found.filter(|_| self.output.is_empty()) {
+            self.output = found.output;
+        }
+    }
+
     /// Reads the message of the event `Crashed`: `Container web exited with code 1: output`.
     pub(crate) fn of_event(message: &str) -> Option<Self> {
         let (container, rest) =
@@ -55,7 +81,7 @@ impl Crash {
             container: container.to_owned(),
             exit_code,
             output: output.to_owned(),
-            pods: Vec::new(),
+            ..Self::default()
         })
     }
 
@@ -82,7 +108,9 @@ pub(crate) fn of_commit(
     status: &CommitStatus,
 ) -> (Vec<Crash>, Vec<String>) {
     if let Some(failure) = &status.failure {
-        return split(&failure.evidence);
+        let keys = failure.objects.iter().filter_map(|path| Key::parse(path).ok());
+        let (crashes, others) = split(&failure.evidence);
+        return (located(crashes, keys.map(|key| key.namespace.to_string()).collect()), others);
     }
     let state = status.rollout.as_ref().map(|rollout| rollout.state);
     if !matches!(state, Some(RolloutState::Progressing | RolloutState::Failed)) {
@@ -94,13 +122,20 @@ pub(crate) fn of_commit(
         .flat_map(|workload| health::pods_of(view, workload));
     let (namespaces, uids): (BTreeSet<&str>, BTreeSet<&str>) =
         pods.map(|pod| (pod.key().namespace.as_str(), pod.uid())).unzip();
-    let events = namespaces.into_iter().flat_map(|namespace| view.list::<Event>(Some(namespace)));
+    let events = namespaces.iter().flat_map(|namespace| view.list::<Event>(Some(namespace)));
     let lines = events.filter_map(|(_, event)| {
         let pod = &event.involved_object;
-        uids.get(pod.uid.as_deref()?).filter(|_| event.reason.as_deref() == Some("Crashed"))?;
-        Some(format!("pod {}: Crashed: {}", pod.name.as_deref()?, event.message.as_deref()?))
+        uids.get(pod.uid.as_deref()?).filter(|_| event.reason.as_deref() == Some(CRASHED))?;
+        let message = without_output(CRASHED, event.message.as_deref()?);
+        Some(format!("pod {}: {CRASHED}: {message}", pod.name.as_deref()?))
     });
-    (split(&Vec::from_iter(lines)).0, Vec::new())
+    let crashes = split(&Vec::from_iter(lines)).0;
+    (located(crashes, namespaces.into_iter().map(str::to_owned).collect()), Vec::new())
+}
+
+fn located(mut crashes: Vec<Crash>, namespaces: BTreeSet<String>) -> Vec<Crash> {
+    crashes.iter_mut().for_each(|crash| crash.namespaces.clone_from(&namespaces));
+    crashes
 }
 
 fn split(evidence: &[String]) -> (Vec<Crash>, Vec<String>) {
@@ -148,7 +183,13 @@ mod tests {
         let pods = vec!["web-5d-a".to_owned(), "web-5d-b".to_owned()];
         assert_eq!(
             crashes,
-            [Crash { container: "web".into(), exit_code: 3, output: "panic: no key".into(), pods }]
+            [Crash {
+                container: "web".into(),
+                exit_code: 3,
+                output: "panic: no key".into(),
+                pods,
+                ..Crash::default()
+            }]
         );
         assert_eq!(others, evidence[..1]);
     }

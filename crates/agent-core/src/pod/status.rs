@@ -357,7 +357,7 @@ fn running(since: Timestamp) -> ContainerState {
 fn ended(spec: &ContainerSpec, container: &Container, exit: &Exit) -> ContainerState {
     let reason = match exit {
         Exit { oom: true, .. } => "OOMKilled",
-        Exit { error, .. } if !error.is_empty() => "ContainerCannotRun",
+        Exit { error, .. } if !error.is_empty() => kinds::container_output::CANNOT_RUN,
         Exit { code: 0, .. } => "Completed",
         _ => "Error",
     };

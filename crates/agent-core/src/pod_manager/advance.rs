@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc, time::Duration};
 
-use k8s_openapi::api::core::v1::{ContainerStatus, PodStatus};
+use k8s_openapi::api::core::v1::{ContainerStatus, PodStatus, Secret};
+use kinds::container_output::{CANNOT_RUN, CRASHED};
 use kinds::rejected_at;
 use model::{
     Timestamp,
@@ -139,7 +140,9 @@ impl Pods {
         if want.object.is_none() {
             return;
         }
-        let new = status(want, &self.observe(pod), now);
+        let mut new = status(want, &self.observe(pod), now);
+        let redact = |text: &str| self.redact(&want.key.namespace, text);
+        redact_start_errors(&mut new, redact);
         let mut events = vec![];
         let lists = |s: &PodStatus| {
             let (init, app) = (s.init_container_statuses.clone(), s.container_statuses.clone());
@@ -152,7 +155,7 @@ impl Pods {
             let is_first_run = status.restart_count == 0 && want.wanted != Goal::Gone;
             if is_first_run && has_crashed(&status) && !before.is_some_and(has_crashed) {
                 // Later crashes are reported with their back-off; the first one has none.
-                events.extend(last_lines(want, &pod.found, &status.name).map(|t| ("Crashed", t)));
+                events.extend(last_lines(&pod.found, &status.name, redact).map(|t| (CRASHED, t)));
             }
             let before = before.and_then(waiting);
             let Some((reason, message)) = waiting(&status) else { continue };
@@ -169,7 +172,7 @@ impl Pods {
                             want.key.name, want.key.namespace
                         ),
                     ));
-                    events.extend(last_lines(want, &pod.found, name).map(|text| ("Crashed", text)));
+                    events.extend(last_lines(&pod.found, name, redact).map(|text| (CRASHED, text)));
                 }
                 "ImagePullBackOff" => {
                     events.push(("BackOff", format!("Back-off pulling image {image:?}")));
@@ -482,6 +485,19 @@ impl Pods {
         }
     }
 
+    /// A text without the values of the Secrets that the pods of a namespace use on this node.
+    pub(super) fn redact(&self, namespace: &str, text: &str) -> String {
+        let secrets = self.objects.of_kind::<Secret>(Some(namespace));
+        let values = secrets.filter_map(|secret| secret.view::<Secret>()?.data.as_ref()).flatten();
+        let values = values.filter_map(|(_, value)| String::from_utf8(value.0.clone()).ok());
+        kinds::container_output::redact(text, &Vec::from_iter(values))
+    }
+
+    /// As [`redact`](Self::redact), for the namespace of a pod.
+    pub(super) fn redact_for(&self, uid: &str, text: &str) -> String {
+        self.pods.get(uid).map(|pod| self.redact(&pod.key.namespace, text)).unwrap_or_default()
+    }
+
     pub(super) fn record_event(
         &mut self,
         uid: &str,
@@ -501,13 +517,27 @@ impl Pods {
     }
 }
 
-/// The last log lines of a failed container, if its status does not show them.
-fn last_lines(want: &Assignment, found: &RuntimePod, name: &str) -> Option<String> {
-    if want.container(name).is_none_or(|spec| spec.message_from_logs) {
-        return None;
+/// Redacts the runtime's errors, which quote a command with the values of its variables.
+fn redact_start_errors(status: &mut PodStatus, redact: impl Fn(&str) -> String) {
+    let containers = [&mut status.init_container_statuses, &mut status.container_statuses];
+    let states = containers
+        .into_iter()
+        .flatten()
+        .flatten()
+        .flat_map(|one| [&mut one.state, &mut one.last_state]);
+    for ended in states.flatten().filter_map(|state| state.terminated.as_mut()) {
+        if ended.reason.as_deref() == Some(CANNOT_RUN) {
+            ended.message = ended.message.as_deref().map(&redact);
+        }
     }
+}
+
+/// The termination message of a failed container, or else its last log lines.
+fn last_lines(found: &RuntimePod, name: &str, redact: impl Fn(&str) -> String) -> Option<String> {
     let exit = found.containers.get(name)?.iter().rev().find_map(|c| c.state.exit())?;
-    let lines: Vec<&str> = exit.tail.lines().rev().take(LAST_LINES_MAX).collect();
+    // A secret that is cut would not be recognized.
+    let output = redact(if exit.message.is_empty() { &exit.tail } else { &exit.message });
+    let lines: Vec<&str> = output.lines().rev().take(LAST_LINES_MAX).collect();
     let text = lines.into_iter().rev().collect::<Vec<_>>().join("\n");
     let from = text.ceil_char_boundary(text.len().saturating_sub(LAST_LINES_BYTES_MAX));
     let text = text[from..].trim();

@@ -184,6 +184,7 @@ impl Pods {
             }
             Event::Stopped { uid, id, hook, result } => {
                 if let Some(message) = hook {
+                    let message = self.redact_for(&uid, &message);
                     self.record_event(&uid, true, "FailedPreStopHook", message, now, &mut out);
                 }
                 if let Err(Error::Unreachable(_)) = result {
@@ -425,6 +426,13 @@ impl Pods {
         now: Timestamp,
         out: &mut Vec<Effect>,
     ) {
+        // These errors quote the command and the environment of a container.
+        let redacted = match (step, &result) {
+            (Step::CreateContainer { .. } | Step::StartContainer { .. }, Err(error)) => {
+                Some(self.redact_for(uid, &error.to_string()))
+            }
+            _ => None,
+        };
         let Some(pod) = self.pods.get_mut(uid) else { return };
         let subject = match step {
             Step::CreateContainer { name, .. } | Step::StartContainer { name, .. } => name.clone(),
@@ -436,7 +444,11 @@ impl Pods {
                 pod.retry = None;
                 pod.memory.failures.remove(&subject);
                 if let Some(warning) = warning {
-                    self.record_event(uid, true, "HostLimits", warning, now, out);
+                    let (reason, warning) = match warning.starts_with("PostStartHook ") {
+                        true => ("FailedPostStartHook", self.redact_for(uid, &warning)),
+                        false => ("HostLimits", warning),
+                    };
+                    self.record_event(uid, true, reason, warning, now, out);
                 } else {
                     match step {
                         Step::Resize { name, id, limits } => {
@@ -464,7 +476,7 @@ impl Pods {
                 return;
             }
             Err(Error::Unreachable(_)) => return,
-            Err(e) => e.to_string(),
+            Err(e) => redacted.unwrap_or_else(|| e.to_string()),
         };
         let tries = pod.retry.map_or(0, |(tries, _)| tries);
         pod.retry = Some((tries.saturating_add(1), now + retry_after(tries)));
@@ -572,15 +584,12 @@ impl Pods {
         let Some(probe) = spec.and_then(|s| s.probes.get(&kind)) else { return };
         let state = pod.memory.probes.entry((id.to_owned(), kind)).or_default();
         *state = probe.record(state, outcome);
-        let (reason, mut text) = match outcome {
-            Outcome::Failure(why) => {
-                ("Unhealthy", format!("{} probe failed: {why}", kind.as_str()))
-            }
-            Outcome::Warning(why) => {
-                ("ProbeWarning", format!("{} probe warning: {why}", kind.as_str()))
-            }
+        let (reason, result, why) = match outcome {
+            Outcome::Failure(why) => ("Unhealthy", "failed", why),
+            Outcome::Warning(why) => ("ProbeWarning", "warning", why),
             Outcome::Success | Outcome::Unknown => return,
         };
+        let mut text = format!("{} probe {result}: {}", kind.as_str(), self.redact_for(uid, why));
         text.truncate(text.floor_char_boundary(EVENT_BYTES_MAX));
         self.record_event(uid, true, reason, text, now, out);
     }

@@ -4,8 +4,12 @@ use std::collections::BTreeSet;
 
 use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::api::core::v1::Event;
+use kinds::{Commit, container_output::CRASHED};
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, View};
+
+/// Seconds for which the output that explains a rollback is kept, since Git does not have it.
+const EVIDENCE_SECONDS: i64 = 7 * 86_400;
 
 /// Deletes every event after its lifetime.
 pub(crate) const CONTROLLER: Controller =
@@ -30,9 +34,25 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     if over > inputs.now {
         return ReconcileResult { wake_at: Some(over), ..ReconcileResult::default() };
     }
+    let kept_until = last.plus_seconds(EVIDENCE_SECONDS);
+    if kept_until > inputs.now && is_evidence(view, object) {
+        return ReconcileResult { wake_at: Some(kept_until), ..ReconcileResult::default() };
+    }
     let mut batch = Batch::default();
     batch.delete(object);
     batch.into_result(None)
+}
+
+/// Whether an event has the output of a pod that made a rollout fail.
+fn is_evidence(view: &View, object: &Object) -> bool {
+    let event = object.view::<Event>().filter(|event| event.reason.as_deref() == Some(CRASHED));
+    let Some(pod) = event.and_then(|event| event.involved_object.name.as_deref()) else {
+        return false;
+    };
+    let start = format!("pod {pod}: {CRASHED}: ");
+    let failures =
+        view.list::<Commit>(None).filter_map(|(_, commit)| commit.status.failure.as_ref());
+    failures.flat_map(|failure| &failure.evidence).any(|line| line.starts_with(&start))
 }
 
 fn last_recorded(object: &Object) -> Option<Timestamp> {

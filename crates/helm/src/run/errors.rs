@@ -2,7 +2,6 @@
 
 use std::sync::LazyLock;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use model::Problem;
 use regex::Regex;
 use render::helm::{ChartSource, Release, field_of, join};
@@ -20,18 +19,6 @@ pub(super) fn unknown_kinds(error: &str) -> Vec<String> {
     static UNKNOWN: LazyLock<Regex> =
         LazyLock::new(|| pattern(r#"no matches for kind "([^"]+)" in version "([^"]+)""#));
     UNKNOWN.captures_iter(error).map(|found| format!("{}/{}", &found[2], &found[1])).collect()
-}
-
-/// A text without confidential values, their lines, and their quoted and base64 forms.
-pub(crate) fn redact(text: &str, secrets: &[String]) -> String {
-    let forms = secrets.iter().flat_map(|secret| {
-        let lines = secret.lines().map(|line| line.trim().to_owned());
-        lines.chain([STANDARD.encode(secret), secret.escape_debug().to_string()])
-    });
-    // Shorter texts occur by chance, and the gaps would give them away.
-    let mut forms = Vec::from_iter(forms.filter(|form| form.len() > 3));
-    forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
-    forms.iter().fold(text.to_owned(), |text, form| text.replace(form, "(secret)"))
 }
 
 /// The problems in what Helm printed when it failed.

@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use kinds::helm::ReleaseRevision;
+use kinds::{container_output::redact, helm::ReleaseRevision};
 use model::{GroupKind, Key, Problem};
 use render::helm::{Release, ReleaseFailure};
 use serde_json::{Value, json};
@@ -152,8 +152,7 @@ impl Rendering<'_, '_> {
         let mut secrets = if mask.is_some() { Vec::new() } else { values.plaintexts() };
         secrets.extend(observed.foreign_values.iter().cloned());
         let hidden = Vec::from_iter(secrets.iter().chain(&observed.own_values).cloned());
-        let rejection =
-            |error: String| self.rejection(&errors::redact(&error, &hidden), is_confidential);
+        let rejection = |error: String| self.rejection(&redact(&error, &hidden), is_confidential);
         let first = first.map_err(rejection)?;
         // This run is between the others, so that a field with the time counts as random.
         let masked = is_confidential.then(|| run(&mut runner, Some(Mask::Contrast))).transpose()?;
@@ -181,8 +180,7 @@ impl Rendering<'_, '_> {
         };
         let second = aligned(&second).map_err(rejection)?;
         let masked = masked.and_then(|(outcome, _)| aligned(&outcome.ok()?).ok());
-        warnings
-            .extend(denied_lookups(&observed, &first).map(|text| errors::redact(&text, &hidden)));
+        warnings.extend(denied_lookups(&observed, &first).map(|text| redact(&text, &hidden)));
         Ok(Runs {
             first: documents,
             second,
@@ -258,12 +256,7 @@ impl Rendering<'_, '_> {
         let exposed = sealed.iter().filter(|field| !confidential::can_be_sealed(field, &first));
         let hidden = secrets.unwrap_or_default();
         let problem = |field| {
-            self.exposure(
-                field,
-                &errors::redact(&Field::describe(field, &fresh), &hidden),
-                masked,
-                values,
-            )
+            self.exposure(field, &redact(&Field::describe(field, &fresh), &hidden), masked, values)
         };
         let mut problems = Vec::from_iter(exposed.take(REPORTED_MAX).map(problem));
         let can_seal = self.record.has_key() || self.session.cluster.keyring.is_unasked();

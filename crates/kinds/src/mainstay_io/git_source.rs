@@ -58,6 +58,10 @@ pub struct GitSourceSpec {
     /// The action to take when the rollout of a commit fails. Defaults to `revert`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<OnFailure>,
+    /// Whether the last output of crashed containers and failed probes goes into reverts and notes,
+    /// without the values of their Secrets. By default it stays in the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub publish_container_output: bool,
     /// The deadline for a commit to become healthy, in seconds. Defaults to 600.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_seconds: Option<i64>,

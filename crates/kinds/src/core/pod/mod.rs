@@ -6,6 +6,7 @@ pub(crate) mod container;
 pub(crate) mod defaults;
 pub(crate) mod environment;
 pub(crate) mod mount;
+pub mod output;
 pub(crate) mod probe;
 pub(crate) mod projected;
 pub(crate) mod resources;

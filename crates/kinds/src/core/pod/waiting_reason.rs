@@ -46,7 +46,8 @@ pub fn ailment(container: &ContainerStatus) -> Option<ContainerProblem> {
         if ended.exit_code == 0 {
             return None;
         }
-        let detail = ended.message.filter(|m| !m.is_empty()).map(|m| format!(": {}", steady(&m)));
+        let detail = Some(super::output::runtime_message(&ended)).filter(|text| !text.is_empty());
+        let detail = detail.map(|text| format!(": {}", steady(text)));
         let mut found = crashed(container, ended.exit_code);
         found.message += &detail.unwrap_or_default();
         return Some(found);
