@@ -317,3 +317,71 @@ fn approval_of_a_commit_does_not_delete_the_claim_that_it_moves() {
         .until("the old unit is gone", || team.get(0, &["gitsource", "team-from"]).is_empty());
     assert!(claim(&team).starts_with(&uid));
 }
+
+#[test]
+fn rebuilt_cluster_runs_the_last_applied_commits_of_stuck_units() {
+    let Some(team) = start() else { return };
+    for unit in ["waiting", "rejected", "above"] {
+        team.writes(&format!("apps/{unit}/map.yaml"), &map(unit, "team", "one"));
+    }
+    team.writes("apps/above/.mainstay.yaml", "dependsOn: [waiting]\n");
+    let applied = team.pushes_all("three units");
+    team.world.pushes("team.yaml", &team.by_unit(""));
+    team.waits_for("team", "3 of 3 units are ready");
+    team.writes("apps/waiting/widget.yaml", WIDGET);
+    team.writes("apps/rejected/map.yaml", "kind: Nonsense\n");
+    let stuck = team.pushes_all("two are stuck");
+    let repository = team.world.work().join("../repo.git");
+    team.world.until("the status branch has the commits", || {
+        let mut search = std::process::Command::new("git");
+        search.args([
+            "grep",
+            "-l",
+            "state: Healthy",
+            "mainstay/status",
+            "--",
+            &format!("*{applied}*"),
+        ]);
+        String::from_utf8(search.current_dir(&repository).output().unwrap().stdout)
+            .unwrap()
+            .lines()
+            .count()
+            == 3
+    });
+
+    let rebuilt = Team {
+        world: World::up_from(1, "", |dir| {
+            git(dir, &["clone", "--quiet", "--mirror", repository.to_str().unwrap(), "repo.git"]);
+            git(dir, &["clone", "--quiet", "--branch=main", "repo.git", "work"]);
+            ", intervalSeconds: 1".to_owned()
+        }),
+    };
+
+    ["waiting", "rejected", "above"].iter().for_each(|unit| rebuilt.is(unit, "one"));
+    rebuilt.waits_for("team-waiting", "waiting for a CustomResourceDefinition");
+    rebuilt.waits_for("team-rejected", "was rejected");
+    assert!(!run(&rebuilt.world, &format!("wait {stuck} --source team-rejected")).0);
+}
+
+#[test]
+fn unpushed_commit_of_a_renamed_directory_is_reported_as_dropped() {
+    let Some(team) = start_with_claim() else { return };
+    let web = stuck("team").replace("spec: {selector", "spec: {replicas: 1, selector");
+    team.writes("apps/to/web.yaml", &web);
+    team.pushes_all("a workload\n\nOn-Failure: ignore");
+    team.world.until("it exists", || !team.get(0, &["deploy", "web", "-n", "team"]).is_empty());
+    let (repository, away) =
+        (team.world.work().join("../team.git"), team.world.work().join("../away.git"));
+    std::fs::rename(&repository, &away).unwrap();
+    team.world
+        .kubectl(0, "kubectl", &["scale", "deploy", "web", "-n", "team", "--replicas=0"])
+        .unwrap();
+
+    let checkout = team.world.work().join("../team");
+    git(&checkout, &["mv", "apps/to", "apps/renamed"]);
+    git(&checkout, &["commit", "--quiet", "--message", "renamed"]);
+    git(&checkout, &["push", "--quiet", "../away.git", "HEAD:main"]);
+    std::fs::rename(&away, &repository).unwrap();
+
+    team.world.until("the status says so", || run(&team.world, "status").1.contains("was dropped"));
+}

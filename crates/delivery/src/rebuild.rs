@@ -3,8 +3,8 @@
 //! A `PreSync` hook usually needs the database that would wait for it. If the previous cluster was
 //! healthy with the same objects, these hooks have done their work and do not run again.
 
-use kinds::HookPhase;
-use model::CommitName;
+use kinds::{GitSource, HookPhase};
+use model::{CommitId, CommitName, Timestamp};
 use state::{Ending, MAIN_SOURCE, View};
 
 use crate::{
@@ -13,6 +13,35 @@ use crate::{
     data_use,
     repository::{RepositoryView, changed_objects},
 };
+
+/// Seconds after a rebuild in which a source without a commit may return to that of the previous
+/// cluster. A later one with the same name is another source.
+const FALLBACK_SECONDS: i64 = 24 * 3600;
+
+/// The commit that the previous cluster ran for a source or unit without an applied commit. It is
+/// applied if the latest one is rejected or waits, since the pods of the source would be stopped.
+///
+/// Its dependencies must be healthy at any commit. The status branch is not signed, so this is not
+/// for a source that verifies commits.
+pub fn fallback(view: &View, source: &str, now: Timestamp) -> Option<CommitId> {
+    let spec = &view.get::<GitSource>("", source).filter(|_| view.head_of(source).is_none())?.spec;
+    let is_healthy = |name: &String| {
+        let head = view.head_of(name).and_then(|head| view.commit_of(name, &head.commit));
+        head.is_some_and(|commit| commit.status.timings.healthy_at.is_some())
+    };
+    let is_unit = view.get::<GitSource>("", source)?.parent().is_some();
+    (spec.verify.is_none() && (!is_unit || spec.depends_on.iter().all(is_healthy))).then_some(())?;
+    let recent = view.commits_of(MAIN_SOURCE).map(|(.., commit)| &commit.status).filter(|status| {
+        status
+            .timings
+            .admitted_at
+            .is_some_and(|at| Timestamp(at).plus_seconds(FALLBACK_SECONDS) > now)
+    });
+    let mut names = recent
+        .flat_map(|status| &status.previously_healthy)
+        .filter_map(|name| CommitName::parse(name));
+    names.find(|name| name.source == source).map(|name| name.id)
+}
 
 /// Whether a candidate needs [`continue_previous`].
 pub fn may_continue(view: &View, candidate: &Candidate) -> bool {

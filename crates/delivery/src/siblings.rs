@@ -82,7 +82,11 @@ pub fn unapplied_since(view: &View, name: &str, unit: &GitSource) -> Option<i64>
     }
     let latest = CommitId::parse(unit.status.observed_commit.as_deref()?)?;
     let status = &view.commit_of(name, &latest)?.status;
-    let is_unapplied = unit.status.refused_commit.is_some() || status.state == CommitState::Held;
+    // A held commit is superseded shortly before the commit that replaces it is applied.
+    let is_replaced =
+        status.state == CommitState::Superseded && status.timings.admitted_at.is_none();
+    let is_unapplied =
+        unit.status.refused_commit.is_some() || status.state == CommitState::Held || is_replaced;
     status.timings.seen_at.filter(|_| is_unapplied)
 }
 
@@ -140,6 +144,7 @@ pub fn coordinate(
         return wait(candidate, ProblemReason::DependencyNotReady, message);
     }
     if candidate.problems.is_empty() {
+        candidate.dropped.extend(crate::dropped::of_removed_units(view, candidate));
         return defer_deletions(view, candidate, siblings);
     }
     if candidate.awaited.is_none()

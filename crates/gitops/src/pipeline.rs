@@ -7,7 +7,7 @@ use delivery::{
     admit::Candidate, rebuild, source_order, source_policy, trailers, unpushed, waiting,
 };
 use kinds::{CommitState, GitSource};
-use leader::Tip;
+use leader::{Tip, Verdict};
 use model::{CommitId, Timestamp};
 use state::View;
 
@@ -126,7 +126,41 @@ impl SourceSync {
         let candidate = self.continue_previous(&view, candidate).await?;
         let patience = Patience::new(clock::now(), self.return_seconds);
         let first = before.unwrap_or_default().await_nodes(&self.store.view(), patience);
-        self.apply_candidate(&view, candidate, first, Webhooks::Awaited).await.map(drop)
+        self.apply_candidate(&view, candidate, first, Webhooks::Awaited).await?;
+        if self.apply_fallback(tip, seen_at).await? {
+            // The status of the source must show its latest commit again.
+            Box::pin(self.apply_commit(tip)).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the [commit of the previous cluster](rebuild::fallback) if `tip` was not applied;
+    /// returns whether it did.
+    pub(crate) async fn apply_fallback(
+        &self,
+        tip: &CommitId,
+        seen_at: Timestamp,
+    ) -> Result<bool, Error> {
+        let view = self.store.view();
+        let previous = rebuild::fallback(&view, &self.name, clock::now());
+        let Some(previous) = previous else { return Ok(false) };
+        // The status branch must not select a commit of another branch.
+        if !self.contains(tip.clone(), previous.clone()).await {
+            return Ok(false);
+        }
+        // In the history, it comes before the tip.
+        let known =
+            view.commit_of(&self.name, tip).and_then(|commit| commit.status.timings.seen_at);
+        let seen_at = Timestamp(known.unwrap_or(seen_at.0) - 1);
+        let candidate = self.build_candidate(&previous, &view, seen_at, ReadPurpose::Tip).await?;
+        if !candidate.problems.is_empty() || candidate.held.is_some() {
+            return Ok(false);
+        }
+        let candidate = self.continue_previous(&view, candidate).await?;
+        match self.apply_candidate(&view, candidate, Vec::new(), Webhooks::Required).await {
+            Err(Error::Webhook(_)) => Ok(false),
+            verdict => Ok(verdict? == Verdict::Admitted),
+        }
     }
 
     /// Before the cluster's first commit: reads what a previous cluster has left on the status

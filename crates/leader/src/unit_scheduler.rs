@@ -10,7 +10,7 @@ use std::{
 
 use delivery::{
     admit::{Candidate, is_news},
-    deferred_deletion, freeze,
+    deferred_deletion, freeze, rebuild,
     siblings::{self, PendingUnit, Siblings},
     source_policy, units,
     units::{Tip, TipOutcome},
@@ -481,6 +481,9 @@ fn retry_at(
         let delay = waiting::retry_delay(status);
         let shortest = *delay.start()..=*delay.start();
         let delay = match waiting::input(status) {
+            ProblemReason::DependencyNotReady if rebuild::fallback(view, name, now).is_some() => {
+                delay
+            }
             ProblemReason::DependencyNotReady => {
                 siblings::unready_dependency(view, name, siblings).is_none().then_some(shortest)?
             }

@@ -81,11 +81,18 @@ pub(super) fn warnings(view: &View, shown: &[Problem], only: Option<(&str, &str)
     messages.into_iter().map(|message| Problem { message, ..Problem::default() }).collect()
 }
 
-/// The unit whose waiting commit has an object.
+/// The unit whose waiting or rejected commit has an object.
 fn receiver(view: &View, key: &Key) -> Option<String> {
     let mut commits = view.list::<Commit>(None).map(|(_, commit)| commit);
     let adopts = |commit: &&Commit| {
-        commit.status.state == CommitState::Held && commit.status.adopted.contains(&key.to_path())
+        let refused = view
+            .get::<GitSource>("", &commit.spec.source)
+            .and_then(|unit| unit.status.refused_commit.as_ref());
+        let is_refused = || {
+            refused.zip(commit.metadata.name.as_ref()).is_some_and(|(id, name)| name.ends_with(id))
+        };
+        commit.status.adopted.contains(&key.to_path())
+            && (commit.status.state == CommitState::Held || is_refused())
     };
     commits.find(adopts).map(|commit| commit.spec.source.clone())
 }

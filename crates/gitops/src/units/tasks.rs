@@ -162,12 +162,19 @@ impl UnitSync {
         if coordinate(&view, &mut candidate) {
             return Ok(UnitOutcome::Postponed);
         }
-        if units::is_known(&view, &candidate, candidate.is_repeat) {
+        if !units::is_known(&view, &candidate, candidate.is_repeat) {
+            let candidate = sync.continue_previous(&view, candidate).await?;
+            let verdict =
+                sync.apply_candidate(&view, candidate, Vec::new(), Webhooks::Awaited).await?;
+            if verdict == Verdict::Admitted {
+                return Ok(UnitOutcome::Applied);
+            }
+        }
+        if !sync.apply_fallback(tip, scan.seen_at).await? {
             return Ok(UnitOutcome::Recorded);
         }
-        let candidate = sync.continue_previous(&view, candidate).await?;
-        let verdict = sync.apply_candidate(&view, candidate, Vec::new(), Webhooks::Awaited).await?;
-        Ok(if verdict == Verdict::Admitted { UnitOutcome::Applied } else { UnitOutcome::Recorded })
+        self.schedule(|scheduler| scheduler.request(name, SyncCause::Change));
+        Ok(UnitOutcome::Applied)
     }
 
     /// Whether a unit must sync the tip. An earlier sync may have ended since it was scheduled.

@@ -179,3 +179,28 @@ fn commit_does_not_delete_an_object_that_a_sibling_adopted_after_its_validation(
 
     assert_eq!(team.owner().as_deref(), Some("team-to"));
 }
+
+#[test]
+fn deferred_deletion_waits_while_a_held_commit_is_being_replaced() {
+    let mut team = Team::syncing();
+    team.sync(&team.view(), "team-from", &["from"], "");
+    let view = team.view();
+    let mut held = team.candidate(&view, "team-to", &["to", "moved"], "");
+    team.scheduler.rendered(&view, &mut held, None, at(0));
+    held.wait_for(model::Problem::default().with_reason(model::ProblemReason::DependencyNotReady));
+    team.record(&view, held);
+    team.scheduler.finished(&team.view(), "team-to", UnitOutcome::Recorded, at(0));
+    team.scheduler.request("team-to", SyncCause::Retry);
+    assert!(matches!(team.scheduler.next(&team.view(), at(0)), Ok(Some(UnitWork::Sync(..)))));
+
+    team.tip = CommitId::parse(&"3".repeat(40)).unwrap();
+    let later = team.candidate(&team.view(), "team-to", &["to", "moved"], "");
+    let commands = delivery::admit::admit(&team.view(), &later, at(0)).unwrap();
+    let before_adoption = commands.into_iter().take_while(|one| !matches!(one, Command::Adopt(_)));
+    before_adoption.for_each(|command| team.cluster.run(command));
+
+    while let Some(UnitWork::Propose(command)) = team.scheduler.next(&team.view(), at(0)).unwrap() {
+        team.cluster.run(command);
+    }
+    assert_eq!(team.owner(), None);
+}
