@@ -6,6 +6,7 @@ mod backup;
 pub(crate) mod canary;
 mod client;
 mod clocks;
+mod container_output;
 mod drill;
 mod fencing;
 mod gateway;

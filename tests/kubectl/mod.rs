@@ -20,7 +20,7 @@ mod independence;
 mod joins;
 mod kubeconfig_user;
 mod kustomizations;
-mod notices;
+pub(crate) mod notices;
 mod operators;
 mod options;
 mod owners;

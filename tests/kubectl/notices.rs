@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::world::{World, git, kubectls};
 
 pub(crate) const TOKEN: &str = "glpat-canary-4711";
-const SECRET: &str = "hook-canary-4712";
+pub(crate) const SECRET: &str = "hook-canary-4712";
 
 /// One delivery: path, headers, body.
 type Delivery = (String, HeaderMap, Vec<u8>);
@@ -50,6 +50,13 @@ impl Fake {
             axum::serve(listener, app).await.unwrap();
         });
         Self { port, received, _runtime: runtime }
+    }
+
+    /// The bodies that were sent to the paths with this beginning.
+    pub(crate) fn below(&self, path: &str) -> Vec<String> {
+        let received = self.received.lock().unwrap();
+        let here = received.iter().filter(|(own, ..)| own.starts_with(path));
+        here.map(|(.., body)| String::from_utf8_lossy(body).into_owned()).collect()
     }
 
     pub(crate) fn to(&self, path: &str) -> Vec<(HeaderMap, Value)> {

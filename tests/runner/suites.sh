@@ -6,6 +6,7 @@
 readonly E2E_TESTS=(
   cluster::backup::cluster_restores_from_backup_without_restarting_pods
   cluster::canary::canary_with_errors_is_aborted_and_a_blue_green_release_is_promoted
+  cluster::container_output::output_stays_in_the_cluster_unless_it_is_published
   cluster::drill::cluster_rebuilt_from_a_git_clone_adopts_running_pods
   cluster::ingress::ingress_serves_on_every_node_during_rollouts_and_server_outage
   cluster::replication::faults::acknowledged_writes_survive_the_leader_and_all_pods

@@ -1,6 +1,6 @@
 //! Decides whether a commit installs or upgrades a Helm release, and so which of its hooks run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use controller_core::batch::Batch;
 use k8s_openapi::{
@@ -15,7 +15,7 @@ use model::{Key, Object};
 use render::{Manifests, helm::record_key};
 use state::{DesiredObject, Ending, View};
 
-use crate::{health, template};
+use crate::{candidate::Candidate, health, moves, template};
 
 /// The source that has the records of a source's releases. Units share those of their parent, so
 /// that a release can move between directories.
@@ -30,7 +30,9 @@ pub(crate) fn deployed(view: &View, wanted: &[DesiredObject]) -> BTreeSet<String
     let is_deployed = |desired: &&DesiredObject| {
         let key = desired.object.key();
         let by_helm = |live: &Object| live.annotation("meta.helm.sh/release-name").is_some();
-        view.origin(key).is_some() || view.object(key).is_some_and(by_helm)
+        view.origin(key).is_some()
+            || view.object(key).is_some_and(by_helm)
+            || moves::in_transit(view, key).is_some()
     };
     let blocks_installation = |desired: &&DesiredObject| {
         let (key, events) = (desired.object.key(), desired.object.annotation(HOOK));
@@ -65,7 +67,7 @@ pub(crate) fn schedule(
     let phase = if deployed.contains(release) {
         let is_unfinished = view.origin(key).is_some() && !health::is_current(view, key);
         events.upgrade.or(events.install.filter(|_| is_unfinished))
-    } else if let Some(index) = of_previous_cluster(view, &hook.origin.source, release) {
+    } else if let Some(index) = installed_before(view, manifests, &hook.origin.source, release) {
         let inputs = manifests.release(release).map(|one| &one.rendered.revision.inputs);
         let is_changed = inputs != index.revisions.first().map(|last| &last.inputs);
         let is_lost = events.install.is_some() && writes_objects(manifests, &hook.object);
@@ -82,10 +84,33 @@ pub(crate) fn schedule(
     }
 }
 
-/// The record of a release whose source has no applied commit, because the cluster was rebuilt.
-fn of_previous_cluster(view: &View, source: &str, release: &str) -> Option<ReleaseIndex> {
-    let record = view.object(&record_key(record_owner(view, source), release));
-    ReleaseIndex::of(record.filter(|_| view.head_of(source).is_none())?)
+/// The record of a release that was installed by another source, or by the previous cluster. After
+/// a rebuild, the source has no applied commit.
+fn installed_before(
+    view: &View,
+    manifests: &Manifests,
+    source: &str,
+    release: &str,
+) -> Option<ReleaseIndex> {
+    let predecessor = manifests.release(release).and_then(|one| one.rendered.predecessor.as_ref());
+    let own =
+        || view.head_of(source).is_none().then(|| record_key(record_owner(view, source), release));
+    let record = predecessor.and_then(|key| view.object(key)).or_else(|| view.object(&own()?))?;
+    ReleaseIndex::of(record)
+}
+
+/// The hooks of each release that have succeeded or are not due, as object paths. A hook that was
+/// never due has no object whose end [`note_finished`] would see.
+pub fn finished<'a>(view: &View, candidate: &'a Candidate) -> BTreeMap<&'a str, BTreeSet<String>> {
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    for DesiredObject { object, origin, .. } in &candidate.wanted {
+        let Some(release) = object.annotation(HOOK).and(release_of(object)) else { continue };
+        let ended = origin.ended.or_else(|| view.origin(object.key())?.ended);
+        if ended == Some(Ending::Succeeded) {
+            all.entry(release).or_default().insert(object.key().to_path());
+        }
+    }
+    all
 }
 
 /// Whether a hook has a ServiceAccount that is a hook too. Such hooks create objects that are not

@@ -2,12 +2,12 @@
 
 use std::{
     io::{self, Read, Write},
-    net::{TcpStream, ToSocketAddrs},
+    net::TcpStream,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Instant,
 };
 
-use pki::Proxy;
+use pki::{Proxy, connect_blocking};
 use rustls::{ClientConfig, ClientConnection, pki_types::ServerName};
 
 /// Read buffer size for TLS records, in bytes: the size of the largest record.
@@ -45,8 +45,10 @@ impl Route {
     /// Connects to the proxy, or else to the server.
     pub(super) fn connect(&self, until: Instant) -> io::Result<TcpStream> {
         match &self.proxy {
-            Some(proxy) => connect(proxy.address(), until).map_err(|e| proxy_failure(proxy, &e)),
-            None => connect(&self.address(), until),
+            Some(proxy) => {
+                connect_blocking(proxy.address(), until).map_err(|e| proxy_failure(proxy, &e))
+            }
+            None => connect_blocking(&self.address(), until),
         }
     }
 
@@ -73,22 +75,6 @@ impl Route {
 pub(super) fn is_certificate_error(error: &io::Error) -> bool {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
-}
-
-/// Connects to the first address of `host:port` that responds in time.
-fn connect(address: &str, until: Instant) -> io::Result<TcpStream> {
-    let mut last = io::Error::other("the host name did not resolve to any address");
-    for address in address.to_socket_addrs()? {
-        let left = until.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            break;
-        }
-        match TcpStream::connect_timeout(&address, left) {
-            Ok(stream) => return Ok(stream),
-            Err(cause) => last = cause,
-        }
-    }
-    Err(last)
 }
 
 fn open_tunnel(socket: &mut TcpStream, proxy: &Proxy, target: &str) -> io::Result<()> {

@@ -1,7 +1,9 @@
 //! Writes the records of Helm releases. A record comes before its commit, so that no pod ever
 //! starts with a password that is not recorded.
 
-use delivery::{admit, admit::Candidate, release_hooks::record_owner};
+use std::collections::BTreeSet;
+
+use delivery::{admit, admit::Candidate, release_hooks, release_hooks::record_owner};
 use helm::record::Record;
 use model::{Object, Problem};
 use render::helm::CommitRelease;
@@ -23,8 +25,13 @@ impl SourceSync {
         candidate: &Candidate,
     ) -> Result<Vec<Problem>, Error> {
         let (now, mut changed, mut problems) = (self.store.view(), Vec::new(), Vec::new());
+        let finished = release_hooks::finished(view, candidate);
+        let commands_for = |view: &View, one: &CommitRelease| {
+            let hooks = finished.get(one.release.id.as_str()).cloned().unwrap_or_default();
+            self.record_commands(view, one, hooks)
+        };
         for one in &candidate.releases {
-            match self.record_commands(&now, one)? {
+            match commands_for(&now, one)? {
                 Ok(commands) => changed.extend((!commands.is_empty()).then_some((one, commands))),
                 Err(problem) => problems.push(problem),
             }
@@ -36,8 +43,7 @@ impl SourceSync {
             let mut result = self.propose_each(commands).await;
             for _ in 1..WRITE_ATTEMPTS_MAX {
                 let Err(Error::Refused(Refusal::Conflict { .. })) = result else { break };
-                let commands =
-                    self.record_commands(&self.store.view(), one)?.map_err(Error::Base)?;
+                let commands = commands_for(&self.store.view(), one)?.map_err(Error::Base)?;
                 result = self.propose_each(commands).await;
             }
             result?;
@@ -49,6 +55,7 @@ impl SourceSync {
         &self,
         view: &View,
         one: &CommitRelease,
+        finished_hooks: BTreeSet<String>,
     ) -> Result<Result<Vec<Command>, Problem>, Error> {
         let record =
             Record::of(view, &self.keyring, record_owner(view, &self.name), &one.release.id);
@@ -57,16 +64,17 @@ impl SourceSync {
             let found = view.head_of(&self.name).map(|head| head.commit.clone());
             return Err(Error::Refused(Refusal::HeadMoved { found }));
         }
-        Ok(record.apply(&one.rendered).map_err(|why| one.release.problem(why)))
+        Ok(record.apply(&one.rendered, finished_hooks).map_err(|why| one.release.problem(why)))
     }
 
-    /// Encrypts the source's records for the current age keys, so that an old key can be removed. A
-    /// record that cannot be decrypted is reported when its release is rendered.
+    /// Encrypts the source's records for the current age keys, so that an old key can be removed,
+    /// and completes those of earlier releases. A record that cannot be decrypted is reported when
+    /// its release is rendered.
     pub(crate) async fn reseal_releases(&self) -> Result<(), Error> {
         let view = self.store.view();
         let records = Record::all(&view, &self.keyring, &self.name);
         let commands =
-            Vec::from_iter(records.flat_map(|record| record.reseal().unwrap_or_default()));
+            Vec::from_iter(records.flat_map(|record| record.refresh().unwrap_or_default()));
         self.propose_each(commands).await
     }
 

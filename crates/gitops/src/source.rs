@@ -197,5 +197,6 @@ fn charts_of(helm: Helm, mirror: &Mirror, source: &str) -> Arc<Charts> {
     let remote = mirror.remote();
     let is_plain = remote.local_path().is_some() || remote.url.starts_with("http://");
     let network = if source == MAIN_SOURCE || is_plain { Network::Any } else { Network::TlsOnly };
-    Arc::new(Charts::new(helm, helm::Store(mirror.charts_directory()), network))
+    let charts = Charts::new(helm, helm::Store(mirror.charts_directory()), network);
+    Arc::new(if source == MAIN_SOURCE { charts.with_host_logins() } else { charts })
 }

@@ -104,7 +104,9 @@ fn render(
     let (downloads, mut bases) = (tempfile::tempdir()?, RemoteBases::new(Bases::temporary()?));
     bases.is_offline = is_offline;
     let network = if is_offline { Network::Offline } else { Network::Any };
-    let charts = Arc::new(Charts::new(Helm::default(), Store(downloads.path().into()), network));
+    let charts = Arc::new(
+        Charts::new(Helm::default(), Store(downloads.path().into()), network).with_host_logins(),
+    );
     let keyring = Arc::new(Keyring::unasked());
     let context = RenderContext::new(view, MAIN_SOURCE, spec.clone(), keyring, bases, charts);
     Ok(RenderedCommit::read_from(&|| worktree.reader(), commit, None, &context.for_preview())?)

@@ -61,28 +61,44 @@ impl Capabilities {
         served.find(|(_, resource)| resource.plural == plural).map(|(kind, _)| kind.as_str())
     }
 
-    /// The response to `/apis`.
-    pub(crate) fn groups(&self) -> Value {
+    /// The responses to `/api` and to `/apis`, in the aggregated form.
+    pub(crate) fn discovery(&self) -> [Value; 2] {
         let mut groups: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
         for api_version in self.0.keys() {
-            let Some((group, version)) = api_version.split_once('/') else { continue };
-            let entry = json!({ "groupVersion": api_version, "version": version });
-            groups.entry(group).or_default().push(entry);
+            let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+            let resource = |(kind, plural, is_namespaced)| {
+                let scope = if is_namespaced { "Namespaced" } else { "Cluster" };
+                json!({ "resource": plural, "responseKind": { "kind": kind }, "scope": scope })
+            };
+            let resources = Vec::from_iter(self.served(api_version).into_iter().map(resource));
+            groups
+                .entry(group)
+                .or_default()
+                .push(json!({ "version": version, "resources": resources }));
         }
-        let groups = groups.into_iter().map(|(name, versions)| {
-            json!({ "name": name, "preferredVersion": versions.first(), "versions": versions })
-        });
-        json!({ "kind": "APIGroupList", "apiVersion": "v1", "groups": Vec::from_iter(groups) })
+        [true, false].map(|is_core| {
+            let groups = groups.iter().filter(|(name, _)| name.is_empty() == is_core);
+            let items = groups.map(|(name, versions)| json!({ "metadata": { "name": name }, "versions": versions }));
+            json!({ "kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "items": Vec::from_iter(items) })
+        })
+    }
+
+    /// The kinds of an API version, each with its resource and whether that is namespaced.
+    fn served(&self, api_version: &str) -> Vec<(&str, &str, bool)> {
+        let served = self.0.get(api_version).into_iter().flatten();
+        let mut all = Vec::from_iter(
+            served.map(|(kind, one)| (kind.as_str(), one.plural.as_str(), one.is_namespaced)),
+        );
+        // client-go takes an empty list for a broken API server.
+        all.extend(all.is_empty().then_some(("Status", "statuses", false)));
+        all
     }
 
     /// The response to `/apis/GROUP/VERSION`.
     pub(crate) fn resources(&self, api_version: &str) -> Option<Value> {
-        let entry = |kind: &str, plural: &str, is_namespaced: bool| json!({ "name": plural, "kind": kind, "namespaced": is_namespaced, "verbs": ["get", "list"] });
-        let served = self.0.get(api_version)?.iter();
-        let mut all =
-            Vec::from_iter(served.map(|(kind, r)| entry(kind, &r.plural, r.is_namespaced)));
-        // client-go takes an empty list for a broken API server.
-        all.extend(all.is_empty().then(|| entry("Status", "statuses", false)));
+        self.0.get(api_version)?;
+        let entry = |(kind, plural, is_namespaced)| json!({ "name": plural, "kind": kind, "namespaced": is_namespaced, "verbs": ["get", "list"] });
+        let all = Vec::from_iter(self.served(api_version).into_iter().map(entry));
         Some(json!({ "kind": "APIResourceList", "groupVersion": api_version, "resources": all }))
     }
 }

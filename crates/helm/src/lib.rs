@@ -9,8 +9,8 @@
 //! |---|---|---|
 //! | 1 | `values` | the merged and decrypted values, or placeholders for a preview |
 //! | 2 | `chart`, `fetch` | the files of the chart, its dependencies and its schemas |
-//! | 3 | `run` | the output of two runs of Helm, and of one with placeholders |
-//! | 4 | `output` | generated values are kept, and confidential ones are found |
+//! | 3 | `session::runs`, `run` | the output of two runs of Helm, and of one with placeholders |
+//! | 4 | `session::settlement`, `output` | generated values are kept, and confidential ones are found |
 //! | 5 | [`record`] | the revision that is stored when the commit is applied |
 //!
 //! Decrypted and generated values leave this crate only sealed, and are never written to a disk.

@@ -46,6 +46,9 @@ const PLAIN_KEY: &str = "plain";
 /// The label that all Secrets of one record share.
 const RECORD_LABEL: &str = "mainstay.io/helm-record";
 
+/// The label with the name of the release.
+const NAME_LABEL: &str = "mainstay.io/release-name";
+
 /// What a release carries from one revision to the next.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -69,6 +72,8 @@ pub(crate) struct Revision {
     pub(crate) warnings: Vec<String>,
     /// A digest of the encrypted values files.
     pub(crate) encrypted_inputs: String,
+    /// A digest of each value in the commit, if the release has generated values.
+    pub(crate) value_digests: Option<BTreeMap<String, u64>>,
     /// What this revision adds to the ledger.
     pub(crate) ledger: Ledger,
 }
@@ -77,7 +82,7 @@ pub(crate) struct Revision {
 pub struct Record<'a> {
     view: &'a View,
     keyring: &'a Keyring,
-    key: Key,
+    pub(crate) key: Key,
     pub(crate) index: ReleaseIndex,
 }
 
@@ -106,6 +111,32 @@ impl<'a> Record<'a> {
         })
     }
 
+    /// Whether the release has a record.
+    pub(crate) fn exists(&self) -> bool {
+        self.view.object(&self.key).is_some()
+    }
+
+    /// The records that other sources have of the same release, the latest first.
+    pub(crate) fn of_other_sources(&self) -> Vec<Self> {
+        let name = label_value(self.index.release.split_once('/').unwrap_or_default().1);
+        let is_named = |secret: &&Object| {
+            secret.meta().labels.as_ref().and_then(|labels| labels.get(NAME_LABEL)) == Some(&name)
+        };
+        let mut all = Vec::from_iter(
+            self.view.of_kind(&self.key.kind, Some(RECORD_NAMESPACE)).filter(is_named),
+        );
+        all.sort_by_key(|secret| std::cmp::Reverse(secret.revision()));
+        let records = all.into_iter().filter_map(|secret| self.at(secret.key()));
+        records
+            .filter(|other| other.key != self.key && other.index.release == self.index.release)
+            .collect()
+    }
+
+    fn at(&self, key: &Key) -> Option<Self> {
+        let index = ReleaseIndex::of(self.view.object(key)?)?;
+        Some(Self { view: self.view, keyring: self.keyring, key: key.clone(), index })
+    }
+
     /// The ID of the applied revision.
     pub(crate) fn applied(&self) -> Option<&String> {
         self.index.revisions.first().map(|revision| &revision.id)
@@ -117,7 +148,7 @@ impl<'a> Record<'a> {
             && (self.has(&rendered.revision) || rendered.base.as_ref() == self.applied())
     }
 
-    fn has(&self, revision: &ReleaseRevision) -> bool {
+    pub(crate) fn has(&self, revision: &ReleaseRevision) -> bool {
         self.index.revisions.iter().any(|known| known.id == revision.id)
     }
 
@@ -171,19 +202,34 @@ impl<'a> Record<'a> {
     }
 
     /// The commands that make an output the applied revision, one for each Raft log entry. The last
-    /// one writes the index, so an interruption leaves the record as it was.
-    pub fn apply(&self, rendered: &RenderedRelease) -> Result<Vec<Command>, String> {
+    /// one writes the index, and deletes the record that is taken over, so an interruption leaves
+    /// both as they were.
+    pub fn apply(
+        &self,
+        rendered: &RenderedRelease,
+        finished_hooks: BTreeSet<String>,
+    ) -> Result<Vec<Command>, String> {
         /// Only this part of a revision is needed.
         #[derive(Deserialize)]
         struct Additions {
             ledger: Ledger,
         }
+        let mut index = self.index.clone();
+        index.finished_hooks.extend(finished_hooks);
         if self.applied() == Some(&rendered.revision.id) {
-            return Ok(Vec::new());
+            let write = (index != self.index).then(|| self.write_index(index, self.ledger()?));
+            return Ok(Vec::from_iter(write.transpose()?.map(Command::Write)));
         }
         let added = self.decode::<Additions>(&self.name_of(&rendered.revision), &rendered.stored);
         let added = added.ok_or("the release was rendered for a preview")?.ledger;
-        let (mut ledger, mut index) = (self.ledger()?, self.index.clone());
+        let predecessor = rendered.predecessor.as_ref().filter(|_| !self.exists());
+        let predecessor = predecessor.and_then(|key| self.at(key));
+        let mut ledger = predecessor.as_ref().unwrap_or(self).ledger()?;
+        if let Some(predecessor) = &predecessor {
+            index.finished_hooks.extend(predecessor.index.finished_hooks.iter().cloned());
+            ledger.key.clear();
+        }
+        index.certificates = Some(added.values.certificates());
         ledger.values.absorb(added.values);
         ledger.pins.extend(added.pins);
         ledger.rotations = added.rotations;
@@ -198,15 +244,33 @@ impl<'a> Record<'a> {
         index.revisions.retain(|other| other.id != entry.id);
         index.revisions.insert(0, entry);
         index.revisions.truncate(REVISIONS_MAX);
-        commands.push(self.write_index(index, ledger)?);
+        let mut last = self.write_index(index, ledger)?;
+        last.extend(predecessor.iter().flat_map(|old| old.delete(|_| true)));
+        commands.push(Command::Write(last));
         Ok(commands)
     }
 
-    /// The commands that encrypt the record for the current keys, if those have changed.
-    pub fn reseal(&self) -> Result<Vec<Command>, String> {
-        if self.index.recipients == self.keyring.recipients() || !self.has_key() {
-            return Ok(Vec::new());
+    /// The commands that bring a record up to date, if the keys have changed or an earlier release
+    /// wrote it.
+    pub fn refresh(&self) -> Result<Vec<Command>, String> {
+        if !self.has_key() {
+            Ok(Vec::new())
+        } else if self.index.recipients != self.keyring.recipients() {
+            self.reseal()
+        } else if self.index.certificates.is_none() && self.index.has_generated_values {
+            let applied = self.index.revisions.first().and_then(|entry| self.load(entry));
+            let certificates = applied.map(|(revision, _)| revision.ledger.values.certificates());
+            let index = ReleaseIndex {
+                certificates: Some(certificates.unwrap_or_default()),
+                ..self.index.clone()
+            };
+            Ok(vec![Command::Write(self.write_index(index, self.ledger()?)?)])
+        } else {
+            Ok(Vec::new())
         }
+    }
+
+    fn reseal(&self) -> Result<Vec<Command>, String> {
         let (ledger, mut index, mut commands) = (self.ledger()?, self.index.clone(), Vec::new());
         for entry in &mut index.revisions {
             let Some((revision, _)) = self.load(entry) else { continue };
@@ -215,7 +279,7 @@ impl<'a> Record<'a> {
             entry.parts = stored.len().div_ceil(PART_BYTES_MAX);
             commands.extend(self.write_parts(entry, &stored)?);
         }
-        commands.push(self.write_index(index, ledger)?);
+        commands.push(Command::Write(self.write_index(index, ledger)?));
         Ok(commands)
     }
 
@@ -227,7 +291,7 @@ impl<'a> Record<'a> {
     }
 
     /// Writes the first Secret, and deletes the parts that it does not list.
-    fn write_index(&self, mut index: ReleaseIndex, mut ledger: Ledger) -> Result<Command, String> {
+    fn write_index(&self, mut index: ReleaseIndex, mut ledger: Ledger) -> Result<Vec<Op>, String> {
         index.recipients = self.keyring.recipients().to_vec();
         index.has_generated_values = ledger.values.has_generated();
         match self.has_key() {
@@ -240,16 +304,20 @@ impl<'a> Record<'a> {
             self.put(&self.key, &[(INDEX_KEY, &index.to_bytes()), (self.data_key(), &content)])?;
         let listed =
             BTreeSet::from_iter(index.revisions.iter().flat_map(|entry| self.parts(entry)));
-        let prefix = format!("{}.", self.key.name);
+        let unlisted = self.delete(|key| *key != self.key && !listed.contains(key));
+        Ok([put].into_iter().chain(unlisted).collect())
+    }
+
+    /// Deletes some Secrets of the record.
+    fn delete(&self, is_deleted: impl Fn(&Key) -> bool) -> Vec<Op> {
+        let is_own = |key: &Key| key.name.split('.').next() == Some(&self.key.name);
         let all = self.view.of_kind(&self.key.kind, Some(RECORD_NAMESPACE));
-        let unlisted =
-            all.filter(|o| o.key().name.starts_with(&prefix) && !listed.contains(o.key()));
-        let delete = |o: &Object| Op::Delete {
-            key: o.key().clone(),
-            uid: o.uid().to_owned(),
+        let delete = |secret: &Object| Op::Delete {
+            key: secret.key().clone(),
+            uid: secret.uid().to_owned(),
             grace_seconds: None,
         };
-        Ok(Command::Write([put].into_iter().chain(unlisted.map(delete)).collect()))
+        all.filter(|secret| is_own(secret.key()) && is_deleted(secret.key())).map(delete).collect()
     }
 
     fn put(&self, key: &Key, data: &[(&str, &[u8])]) -> Result<Op, String> {
@@ -259,7 +327,7 @@ impl<'a> Record<'a> {
         let labels = json!({
             RECORD_LABEL: self.key.name,
             "mainstay.io/release-namespace": label_value(namespace),
-            "mainstay.io/release-name": label_value(name),
+            NAME_LABEL: label_value(name),
         });
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "type": RECORD_TYPE, "data": data,

@@ -1,13 +1,22 @@
-//! Digests, patterns, and asynchronous work for callers that block.
+//! Digests, patterns, temporary directories, and asynchronous work for callers that block.
 
-use std::{io, thread};
+use std::{fs::Permissions, io, os::unix::fs::PermissionsExt, thread};
 
 use regex::Regex;
 use sha2::{Digest, Sha256};
+use tempfile::TempDir;
 
 /// The SHA-256 of some bytes, in hexadecimal.
 pub(crate) fn digest(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// A temporary directory that other users cannot read.
+pub(crate) fn private_directory() -> io::Result<TempDir> {
+    tempfile::Builder::new()
+        .prefix("mainstay-helm-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir()
 }
 
 /// Compiles a pattern from the source code.

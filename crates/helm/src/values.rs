@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use kinds::helm::ROTATE_VALUE;
 use model::{Problem, Seal};
 use render::helm::{Release, Values, leaves, merge, text_of};
 use serde_json::{Value, json};
 use sops::{Keyring, NAMESPACE_VALUE};
-
-/// The value with which a commit rotates generated values: a map from `SECRET` or `SECRET/KEY` to
-/// any token.
-pub(crate) const ROTATE_VALUE: &str = "mainstay.io/rotate";
 
 /// One of two sets of placeholders, which differ in every character.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,6 +123,30 @@ impl<'r> ReleaseValues<'r> {
         encrypted(self.release).flat_map(of_layer).map(text_of).collect()
     }
 
+    /// The texts that stand in for the encrypted values in a preview.
+    pub(crate) fn placeholders(&self) -> Vec<String> {
+        let all = encrypted(self.release).flat_map(ciphertexts);
+        all.map(|(at, ciphertext)| text_of(&Mask::Preview.value(&at, ciphertext))).collect()
+    }
+
+    /// The strings that Helm gets, of which those that are named like a password come first.
+    pub(crate) fn strings(&self, defaults: &Value, mask: Option<Mask>) -> Vec<String> {
+        let own = self.for_helm(&json!({}), mask);
+        let named = leaves(defaults).into_iter().filter(|(at, _)| is_credential(at));
+        let mut all = Vec::from_iter(leaves(&own).into_iter().chain(named));
+        all.sort_by_key(|(at, _)| !is_credential(at));
+        all.into_iter().filter_map(|(_, value)| Some(value.as_str()?.to_owned())).collect()
+    }
+
+    /// A digest of each value in the commit, by JSON pointer. Nothing is decrypted for it.
+    pub(crate) fn digests(&self) -> BTreeMap<String, u64> {
+        let layers = self.release.defaults.iter().chain(&self.release.values);
+        let all = layers.flat_map(|layer| leaves(&layer.value));
+        all.filter(|(at, _)| !at.starts_with("/sops/") && !at.starts_with("/mainstay.io~1"))
+            .map(|(at, value)| (at, model::fnv1a(value.to_string().as_bytes())))
+            .collect()
+    }
+
     /// The position of the encrypted value whose [`Mask::Contrast`] occurs in a text.
     pub(crate) fn position_of_placeholder(&self, text: &str) -> Option<Problem> {
         let all = encrypted(self.release).flat_map(|layer| {
@@ -137,6 +158,13 @@ impl<'r> ReleaseValues<'r> {
         let found = all.filter(|(mask, ..)| text.contains(mask) || text == STANDARD.encode(mask));
         found.max_by_key(|(mask, ..)| mask.len()).map(|(_, layer, at)| layer.position_of(&at))
     }
+}
+
+/// Whether the value at a JSON pointer is named like a password.
+pub(crate) fn is_credential(pointer: &str) -> bool {
+    let name = pointer.rsplit('/').next().unwrap_or_default().to_lowercase();
+    let is_reference = name.contains("existing") || name.ends_with("name");
+    !is_reference && ["pass", "secret", "token", "salt"].iter().any(|word| name.contains(word))
 }
 
 /// The encrypted files of a release.

@@ -27,6 +27,7 @@ pub mod ownership;
 mod policy;
 mod rbac;
 mod registry;
+pub mod registry_login;
 mod resource;
 mod runtime_class;
 mod scheduling;

@@ -89,12 +89,16 @@ impl TrustAnchors {
     }
 }
 
-fn system_certificates() -> Result<Vec<CertificateDer<'static>>, AnchorError> {
+/// The files with the certificates that [`TrustAnchors::System`] trusts.
+pub fn system_bundles() -> Vec<PathBuf> {
     let bundle = SYSTEM_BUNDLES.iter().map(PathBuf::from).find(|path| path.exists());
     let extra = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let extra = extra.filter(|path| path.exists() && Some(path) != bundle.as_ref());
-    let files: Vec<_> =
-        bundle.iter().chain(&extra).map(|path| read(path)).collect::<Result<_, _>>()?;
+    bundle.into_iter().chain(extra).collect()
+}
+
+fn system_certificates() -> Result<Vec<CertificateDer<'static>>, AnchorError> {
+    let files: Vec<_> = system_bundles().iter().map(|path| read(path)).collect::<Result<_, _>>()?;
     if files.is_empty() {
         return Err(AnchorError::NoSystemBundle);
     }

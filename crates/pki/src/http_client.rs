@@ -228,7 +228,7 @@ pub async fn dial(
 
 /// Opens a TCP connection to `address` (`host:port`).
 pub async fn reach(address: &str) -> Result<TcpStream, HttpRequestError> {
-    let stream = TcpStream::connect(address).await.map_err(|e| unreachable(&e))?;
+    let stream = crate::tcp::connect(address).await.map_err(|e| unreachable(&e))?;
     // Requests are small, and the caller waits for the response.
     stream.set_nodelay(true).map_err(|e| unreachable(&e))?;
     Ok(stream)

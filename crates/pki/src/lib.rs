@@ -26,11 +26,12 @@ mod roots;
 mod rsa_token;
 mod sealing;
 mod signed_token;
+mod tcp;
 mod tls;
 mod unverified;
 mod wrong_clock;
 
-pub use anchors::{AnchorError, TrustAnchors};
+pub use anchors::{AnchorError, TrustAnchors, system_bundles};
 pub use ca::{Ca, CertifiedKey, Error, Leaf, Request, Terms, Usage, ca_hash, hex};
 pub use external::{ExternalClient, tunnel};
 pub use files::{KeyFiles, private_dir, write_private};
@@ -47,6 +48,7 @@ pub use renewal_id::renewal_id;
 pub use roots::{has_signed, root_hashes, shown_roots, split_roots};
 pub use rsa_token::{RsaKeyError, RsaTokenKey};
 pub use signed_token::{ALGORITHMS, IssuerKeys, SignatureError, SignedToken};
+pub use tcp::connect_blocking;
 pub use tls::{
     ALPN_AGENT, ALPN_HTTP, ALPN_RAFT, Identity, client, client_of, client_pinned, identity, server,
 };

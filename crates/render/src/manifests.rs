@@ -272,6 +272,10 @@ impl Manifests {
         let mut made: BTreeMap<Vec<&str>, Vec<&Key>> = BTreeMap::new();
         for key in &self.twice {
             let Some(Writers { first, rest }) = self.writers.get(key) else { continue };
+            let object = |writer: &Writer| &self.files[&writer.path].objects[writer.number].object;
+            if rest.iter().all(|other| helm::is_shared_definition(object(first), object(other))) {
+                continue;
+            }
             let paths = || std::iter::once(first).chain(rest).map(|writer| writer.path.as_str());
             if paths().any(|path| self.files[path].built) {
                 let files: BTreeSet<&str> = paths().collect();

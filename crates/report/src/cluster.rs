@@ -128,6 +128,9 @@ pub struct ClusterStatus {
     pub problems: Vec<Problem>,
     /// Warnings for the commit's author. A commit with warnings is still accepted.
     pub warnings: Vec<Problem>,
+    /// The certificates that [`at`](Self::at) warns about if they expire soon.
+    #[serde(skip)]
+    pub certificates: Vec<crate::releases::KeptCertificate>,
     /// The applied commit. Absent before the first commit.
     pub running: Option<CommitSummary>,
     /// The objects that need attention, whatever the state of the commits; workloads that are down
@@ -327,6 +330,7 @@ impl ClusterStatus {
             spec.end().is_some_and(|end| end > now)
         };
         self.freezes.retain(is_on);
+        self.warnings.extend(self.certificates.drain(..).filter_map(|one| one.warning(now)));
         self.deletions.retain(|deletion| deletion.is_overdue(now));
         self.unhealthy = faults_at(self.unhealthy, now);
         for node in &mut self.nodes {
@@ -355,6 +359,7 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
             unit_warnings(view),
         ]
         .concat(),
+        certificates: crate::releases::certificates(view, |_| true),
         running: running(view).map(summary),
         unhealthy: unhealthy(view, |_| true),
         committing_accounts: committing_accounts(view, |_| true),

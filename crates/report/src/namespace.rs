@@ -59,6 +59,7 @@ impl<'a> NamespaceReports<'a> {
                 |one| self.contains(one),
             ),
             deletions: super::deletions::pending(self.view, |object| self.contains(object)),
+            certificates: crate::releases::certificates(self.view, |one| self.contains(one)),
             counts: cluster::counts(self.view, |object| self.contains(object)),
             sources: self
                 .sources

@@ -1,11 +1,13 @@
 //! Helm releases on the status branch and in `why`.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::core::v1::Secret;
 use kinds::{
     GitSource,
-    helm::{self, INDEX_KEY, RECORD_NAMESPACE, ReleaseIndex, SEALED_KEY},
+    helm::{self, INDEX_KEY, RECORD_NAMESPACE, ROTATE_VALUE, ReleaseIndex, SEALED_KEY},
 };
-use model::{GroupKind, Object};
+use model::{GroupKind, Object, Problem, Timestamp};
 use serde_json::json;
 use state::View;
 
@@ -43,8 +45,60 @@ pub fn read_record(bytes: &[u8]) -> Option<Object> {
 /// The release of an object, and a description of its chart.
 pub(crate) fn why(view: &View, object: &Object) -> Option<(String, String)> {
     let (release, source) = (helm::release_of(object)?, &view.origin(object.key())?.source);
-    let source = view.get::<GitSource>("", source).and_then(GitSource::parent).unwrap_or(source);
+    let source = record_owner(view, source);
     let mut indexes = records(view).filter_map(ReleaseIndex::of);
     let index = indexes.find(|index| index.source == source && index.release == release)?;
     Some((release.to_owned(), format!("chart {}", index.revisions.first()?.chart)))
+}
+
+/// How long before a generated certificate expires `status` warns about it.
+const EXPIRY_WARNING_SECONDS: i64 = 30 * 86_400;
+
+/// A certificate that a chart has generated, and that keeps its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptCertificate {
+    /// `namespace/name`
+    pub(crate) release: String,
+    /// `SECRET/KEY`
+    pub(crate) key: String,
+    pub(crate) expires: Timestamp,
+}
+
+impl KeptCertificate {
+    /// The warning, if the certificate expires soon.
+    pub(crate) fn warning(&self, now: Timestamp) -> Option<Problem> {
+        let Self { release, key, expires } = self;
+        let verb = if *expires > now { "expires" } else { "expired" };
+        let message = format!(
+            "the generated certificate {key} of release {release} {verb} at {expires}: renew it with a new token in the release's values, such as `{ROTATE_VALUE}: {{{key}: 2}}`"
+        );
+        let is_due = *expires < now.plus_seconds(EXPIRY_WARNING_SECONDS);
+        is_due.then(|| Problem { message, ..Problem::default() })
+    }
+}
+
+/// The generated certificates of the deployed releases that have a wanted Secret.
+pub(crate) fn certificates(
+    view: &View,
+    is_wanted: impl Fn(&Object) -> bool,
+) -> Vec<KeptCertificate> {
+    let secrets = view.origins_of(&GroupKind::of::<Secret>()).filter_map(|(key, origin)| {
+        let release = helm::release_of(view.object(key).filter(|secret| is_wanted(secret))?)?;
+        Some((record_owner(view, &origin.source), release))
+    });
+    let deployed = BTreeSet::from_iter(secrets);
+    let indexes = records(view).filter_map(ReleaseIndex::of);
+    let indexes = indexes.filter(|index| deployed.contains(&(&index.source, &index.release)));
+    let of_index = |index: ReleaseIndex| {
+        index.certificates.into_iter().flatten().map(move |(key, seconds)| KeptCertificate {
+            release: index.release.clone(),
+            key,
+            expires: Timestamp(0).plus_seconds(seconds),
+        })
+    };
+    indexes.flat_map(of_index).collect()
+}
+
+fn record_owner<'a>(view: &'a View, source: &'a str) -> &'a str {
+    view.get::<GitSource>("", source).and_then(GitSource::parent).unwrap_or(source)
 }

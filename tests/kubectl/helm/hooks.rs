@@ -4,7 +4,7 @@ use std::{cell::RefCell, collections::BTreeSet};
 
 use super::*;
 
-const HOOKS: &str = r#"apiVersion: v1
+pub(super) const HOOKS: &str = r#"apiVersion: v1
 kind: ServiceAccount
 metadata: {name: certificates, annotations: {helm.sh/hook: "pre-install,pre-upgrade"}}
 {{ range $name, $events := dict "seed" "post-install" "backup" "pre-upgrade" "test" "test"
@@ -24,7 +24,7 @@ spec:
 {{ end }}"#;
 
 /// Lets every hook succeed until the commit is healthy; returns those that ran.
-fn run_hooks(cluster: &Cluster) -> Vec<String> {
+pub(super) fn run_hooks(cluster: &Cluster) -> Vec<String> {
     let commit = format!("commit {}", cluster.world.git(&["rev-parse", "main"]).trim());
     let ran = RefCell::new(BTreeSet::new());
     cluster.world.until("the commit is healthy", || {

@@ -2,7 +2,10 @@
 //! replicas, and the tests finish the pods of hooks themselves.
 
 mod charts;
+mod derived;
+mod downloads;
 mod hooks;
+mod identity;
 mod repositories;
 mod secrets;
 
@@ -244,6 +247,12 @@ impl Cluster {
         let commit = format!("commit {}", self.world.git(&["rev-parse", "main"]).trim());
         self.world
             .until("it is healthy", || !self.get(&commit, ".status.timings.healthyAt").is_empty());
+    }
+
+    /// The warnings of the latest commit.
+    fn warnings(&self) -> String {
+        let commit = format!("commit {}", self.world.git(&["rev-parse", "main"]).trim());
+        self.get(&commit, ".status.warnings[*].message")
     }
 
     fn logs(&self) -> String {

@@ -179,7 +179,39 @@ fn chart_comes_from_a_registry_with_a_private_ca() {
         )])
         .unwrap();
     assert_eq!(cluster.version(), "1.1.0+build");
-    assert_has(&select("3.x").unwrap_err(), "the latest is 2.0.0");
+    assert_has(&select("3.x").unwrap_err(), "check the repository, the name and the version");
     select("2.0.0").unwrap();
     assert_eq!(cluster.version(), "2.0.0");
+
+    // Without the Secret, `vet` asks the credential helper of its host.
+    let helper = r#"#!/bin/sh
+echo '{"Username": "ada", "Secret": "hunter2"}'"#;
+    let config = json!({ "credHelpers": { &address: "test" } }).to_string();
+    let files = [
+        ("helper", helper),
+        ("config.json", &config),
+        ("site/values.yaml", "{}"),
+        ("site/kustomization.yaml", &release(&url, "2.0.0")),
+    ];
+    write(&cluster.dir(), &files);
+    let vet = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_mainstay"));
+        let path = std::env::join_paths([&cluster.dir(), cluster.helm.parent().unwrap()]).unwrap();
+        command.args(["vet", "site"]).current_dir(cluster.dir()).env("PATH", path);
+        text(
+            &command
+                .env("DOCKER_CONFIG", cluster.dir())
+                .env("SSL_CERT_FILE", cluster.dir().join("tls.crt"))
+                .output()
+                .unwrap(),
+        )
+    };
+    assert_has(&vet(), "cannot run docker-credential-test");
+    // A file that this process wrote may still be open in the child of another test.
+    let installed = Command::new("install")
+        .args(["helper", "docker-credential-test"])
+        .current_dir(cluster.dir())
+        .status();
+    assert!(installed.unwrap().success());
+    assert_has(&vet(), "2 objects, no problems");
 }

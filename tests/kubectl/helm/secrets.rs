@@ -17,7 +17,7 @@ data:
 const CANARY: &str = "yellow-canary-731955";
 
 impl Cluster {
-    fn generated(&self) -> [String; 3] {
+    pub(super) fn generated(&self) -> [String; 3] {
         [
             self.secret("db", "password"),
             self.secret("db", "token"),

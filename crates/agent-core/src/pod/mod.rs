@@ -11,7 +11,6 @@ pub mod files;
 pub mod probe;
 pub(crate) mod progress;
 pub(crate) mod pull_policy;
-pub mod registry;
 pub mod replica;
 pub mod resources;
 pub mod restart;
@@ -25,3 +24,5 @@ pub mod static_pod;
 pub mod status;
 pub mod step;
 pub(crate) mod trust_bundle;
+
+pub use kinds::registry_login as registry;

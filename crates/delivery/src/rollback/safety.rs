@@ -38,7 +38,7 @@ use crate::{
 const ALLOW_DOWNGRADE: &str = "mainstay.io/allow-downgrade";
 
 /// Labels that tools set on every object of a release. They are not compared.
-const VERSION_LABELS: [&str; 2] = ["app.kubernetes.io/version", "helm.sh/chart"];
+const VERSION_LABELS: [&str; 3] = ["app.kubernetes.io/version", "helm.sh/chart", "chart"];
 
 /// The places of an object's own metadata and that of its templates.
 const METADATA: [&str; 4] = [

@@ -28,8 +28,8 @@ pub(super) fn session(context: &RenderContext) -> Session<'_> {
     session
 }
 
-/// Gives a session the definitions and credentials that a commit brings. Returns whether any are
-/// new.
+/// Gives a session the definitions, credentials and objects that a commit brings. Returns whether
+/// any are new.
 pub(super) fn learn(
     session: &mut Session<'_>,
     context: &RenderContext,
@@ -65,7 +65,9 @@ pub(super) fn learn(
             false => has_others = context.mode == Mode::Preview,
         }
     }
+    let has_new_objects = session.set_commit(commit);
     session.set_credentials(decrypted(context, &secrets), has_others)
+        || has_new_objects
         || before != session.capabilities
 }
 

@@ -21,7 +21,7 @@ use super::{
 use crate::error::Error;
 
 /// Maximum number of passes over a commit. A release is rendered again when an earlier pass has
-/// found its credentials, or a definition that it tests for.
+/// found its credentials, a definition that it tests for, or an object that it looks up.
 const PASSES_MAX: usize = 5;
 
 /// The kustomizations of a commit, and the paths that each rendered kustomization read. Cheap to

@@ -7,11 +7,10 @@ use render::helm::{
     resolve,
 };
 
-use super::{Chart, DEPTH_MAX, Dependency, Directories, FILES_MAX, Metadata};
-use crate::{
-    failure::Failure,
-    fetch::{Downloads, VersionRange},
+use super::{
+    Chart, DEPTH_MAX, Dependency, Directories, FILES_MAX, Metadata, version::VersionRange,
 };
+use crate::{failure::Failure, fetch::Downloads};
 
 const DECLARATIONS: [&str; 2] = [CHART_FILE, "requirements.yaml"];
 const LOCKS: [&str; 2] = ["Chart.lock", "requirements.lock"];
@@ -46,7 +45,7 @@ pub(crate) fn fingerprint(
 pub(crate) fn load(
     release: &Release,
     files: &mut dyn Directories,
-    downloads: &mut Downloads<'_>,
+    downloads: &mut Downloads<'_, '_>,
 ) -> Result<Chart, Failure> {
     let mut chart = Chart::default();
     match &release.chart {
@@ -61,13 +60,13 @@ pub(crate) fn load(
     Ok(chart)
 }
 
-struct Loader<'a, 'd> {
+struct Loader<'a, 'd, 'c> {
     chart: &'a mut Chart,
     files: &'a mut dyn Directories,
-    downloads: &'a mut Downloads<'d>,
+    downloads: &'a mut Downloads<'d, 'c>,
 }
 
-impl Loader<'_, '_> {
+impl Loader<'_, '_, '_> {
     fn directory(&mut self, prefix: &str, directory: &str, depth: usize) -> Result<(), Failure> {
         if depth > DEPTH_MAX {
             return Err(format!("the dependencies of {directory} form a cycle, or are nested more than {DEPTH_MAX} levels deep").into());
@@ -116,7 +115,9 @@ impl Loader<'_, '_> {
 
 impl Dependency {
     fn accepts(&self, name: &str, version: &str) -> bool {
-        self.name == name && VersionRange::parse(&self.version).is_ok_and(|r| r.contains(version))
+        let is_in_range =
+            || VersionRange::parse(&self.version).is_some_and(|range| range.contains(version));
+        self.name == name && (self.version == version || is_in_range())
     }
 }
 

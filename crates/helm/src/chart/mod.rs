@@ -6,6 +6,7 @@
 mod archive;
 mod dependencies;
 mod schemas;
+mod version;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -103,10 +104,22 @@ impl Chart {
         charts.map(|(name, _)| format!("{parent}{name}/")).collect()
     }
 
+    /// The version of the chart in an archive.
+    pub(crate) fn version_in(archive: &[u8]) -> Result<String, String> {
+        let mut chart = Self::default();
+        chart.unpack("", archive, 0)?;
+        Ok(chart.metadata("").version)
+    }
+
     /// The name and the version.
     pub(crate) fn title(&self) -> String {
         let Metadata { name, version, .. } = self.metadata("");
         format!("{name} {version}")
+    }
+
+    /// Whether the chart or a dependency has files in `crds/`.
+    pub(crate) fn has_crds(&self) -> bool {
+        self.files.keys().any(|path| render::helm::is_in_crds(&format!("/{path}")))
     }
 
     /// The default values, with those of each dependency below its name.

@@ -22,7 +22,7 @@ const REFERENCES: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
 /// Rewrites the schemas of a chart, and puts those that they refer to into `directory`.
 pub(crate) fn localize_schemas(
     chart: &mut Chart,
-    downloads: &mut Downloads<'_>,
+    downloads: &mut Downloads<'_, '_>,
     directory: &Path,
 ) -> Result<(), Failure> {
     let is_schema = |path: &&String| path.rsplit('/').next() == Some(SCHEMA_FILE);

@@ -2,6 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use k8s_openapi::api::core::v1::Secret;
+use kinds::registry_login::Login;
 use model::Object;
 use url::Url;
 
@@ -16,8 +17,7 @@ pub(super) const ADVICE: &str = "commit a sealed Secret of type mainstay.io/helm
 pub struct Credentials {
     /// Ends with a slash.
     url: String,
-    /// The value of `Authorization`.
-    pub(super) basic: Option<String>,
+    pub(super) login: Option<Login>,
     pub(super) ca: Option<Vec<u8>>,
     /// Whether a registry has no TLS.
     pub(super) is_plain_http: bool,
@@ -33,14 +33,19 @@ impl Credentials {
     pub fn of(object: &Object) -> Option<Self> {
         let data = object.read::<Secret>()?.data?;
         let text = |key: &str| Some(String::from_utf8_lossy(&data.get(key)?.0).trim().to_owned());
-        let pair =
-            text("password").map(|p| format!("{}:{p}", text("username").unwrap_or_default()));
+        let url = repository_url(&text("url")?).ok()?;
+        let (registry, user) = (url.authority().to_owned(), text("username").unwrap_or_default());
         Some(Self {
-            url: repository_url(&text("url")?).ok()?.into(),
-            basic: pair.map(|pair| format!("Basic {}", STANDARD.encode(pair))),
+            url: url.into(),
+            login: text("password").map(|password| Login { registry, user, password }),
             ca: data.get("ca.crt").map(|pem| pem.0.clone()),
             is_plain_http: text("plainHTTP").as_deref() == Some("true"),
         })
+    }
+
+    /// Whether the credentials are for an OCI registry.
+    pub(super) fn is_for_registry(&self) -> bool {
+        self.url.starts_with("oci://")
     }
 
     /// Whether a URL is on the host that the credentials are for.
@@ -55,9 +60,15 @@ impl Credentials {
     }
 }
 
-/// The URL of a repository, with a slash at its end.
+/// The user and the password in the form of HTTP's basic authentication.
+pub(super) fn encoded(login: &Login) -> String {
+    STANDARD.encode(format!("{}:{}", login.user, login.password))
+}
+
+/// The URL of a repository, with a slash at the end of its path.
 pub(super) fn repository_url(text: &str) -> Result<Url, String> {
-    let url = Url::parse(&format!("{}/", text.trim().trim_end_matches('/'))).ok();
+    let (base, query) = text.trim().split_at(text.trim().find('?').unwrap_or(text.trim().len()));
+    let url = Url::parse(&format!("{}/{query}", base.trim_end_matches('/'))).ok();
     match url.filter(|url| ["http", "https", "oci"].contains(&url.scheme()) && url.has_host()) {
         Some(url) if url.username().is_empty() && url.password().is_none() => Ok(url),
         Some(_) => Err(format!("the repository's URL contains credentials: {ADVICE}")),

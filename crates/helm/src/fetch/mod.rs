@@ -2,25 +2,29 @@
 //!
 //! In: a chart with a version range, or a URL, and what it resolved to before. Out: its content,
 //! and a [`Pin`] for the release's record. Called while a chart is loaded, and by followers, which
-//! keep copies. A pinned download never yields other content.
+//! keep copies. Helm downloads the charts, and this crate the schemas. A pinned download never
+//! yields other content.
 
 mod client;
 mod credentials;
-mod oci;
-mod repository;
+mod host_logins;
+mod indexes;
+mod proxy;
+mod pull;
+mod pull_errors;
+mod schema;
 mod store;
-mod version;
 
 use std::collections::BTreeMap;
 
 pub(crate) use client::Client;
 pub use client::Network;
 pub use credentials::Credentials;
+pub(crate) use indexes::Indexes;
 use render::helm::RemoteChart;
 use serde::{Deserialize, Serialize};
 pub use store::Store;
 use url::Url;
-pub(crate) use version::VersionRange;
 
 use crate::{failure::Failure, support::digest};
 
@@ -30,37 +34,47 @@ pub(crate) struct Pin {
     /// Empty for a schema.
     pub(crate) version: String,
     pub(crate) digest: String,
+    /// The digest of the manifest in a registry, which finds the chart even if its tag has moved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) manifest: Option<String>,
+}
+
+/// A chart or a schema as it has arrived.
+struct Download {
+    bytes: Vec<u8>,
+    /// As in a [`Pin`].
+    version: String,
+    manifest: Option<String>,
 }
 
 /// Pins by `REPOSITORY NAME RANGE`, or by the URL of a schema.
 pub(crate) type Pins = BTreeMap<String, Pin>;
 
 /// The downloads for one release.
-pub(crate) struct Downloads<'a> {
-    pub(crate) client: &'a mut Client,
+pub(crate) struct Downloads<'a, 'c> {
+    pub(crate) client: &'a mut Client<'c>,
     pub(crate) store: &'a Store,
     /// The pins in the release's record.
     pub(crate) known: &'a Pins,
     pub(crate) used: Pins,
 }
 
-impl Downloads<'_> {
+impl Downloads<'_, '_> {
     /// The archive of a chart.
     pub(crate) fn chart(&mut self, chart: &RemoteChart) -> Result<Vec<u8>, Failure> {
         let RemoteChart { repository, name, version } = chart;
         let url = credentials::repository_url(repository)?;
         self.pinned(format!("{repository} {name} {version}"), |client, pin| {
-            let range = VersionRange::parse(pin.map_or(version, |pin| &pin.version))?;
-            match url.scheme() {
-                "oci" => oci::pull(client, &url, name, &range, pin),
-                _ => repository::pull(client, &url, name, &range),
-            }
+            let version = pin.map_or(version, |pin| &pin.version);
+            client.pull(&url, name, version, pin.and_then(|pin| pin.manifest.as_deref()))
         })
     }
 
     /// A JSON schema.
     pub(crate) fn schema(&mut self, url: &Url) -> Result<Vec<u8>, Failure> {
-        self.pinned(url.to_string(), |client, _| Ok((String::new(), client.download(url, url)?)))
+        self.pinned(url.to_string(), |client, _| {
+            Ok(Download { bytes: client.schema(url)?, version: String::new(), manifest: None })
+        })
     }
 
     /// Downloads what the pin with this name refers to, unless the store has it.
@@ -77,7 +91,7 @@ impl Downloads<'_> {
     fn pinned(
         &mut self,
         name: String,
-        fetch: impl FnOnce(&mut Client, Option<&Pin>) -> Result<(String, Vec<u8>), Failure>,
+        fetch: impl FnOnce(&mut Client<'_>, Option<&Pin>) -> Result<Download, Failure>,
     ) -> Result<Vec<u8>, Failure> {
         let known = self.known.get(&name).or(self.client.resolved.get(&name)).cloned();
         if let Some((pin, bytes)) =
@@ -86,8 +100,8 @@ impl Downloads<'_> {
             self.used.insert(name, pin.clone());
             return Ok(bytes);
         }
-        let (version, bytes) = fetch(self.client, known.as_ref())?;
-        let pin = Pin { version, digest: digest(&bytes) };
+        let Download { bytes, version, manifest } = fetch(self.client, known.as_ref())?;
+        let pin = Pin { version, digest: digest(&bytes), manifest };
         if let Some(known) = known.filter(|known| known.digest != pin.digest) {
             return Err(Failure::Invalid(format!(
                 "{name} has changed since it was first downloaded, from sha256:{} to sha256:{}: \

@@ -3,12 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use kinds::helm::ROTATE_VALUE;
+use render::helm::Overlay;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Deployed, Document, Field, decoded, differences, is_certificate, is_checksum, secret_data,
+    Deployed, Document, Field,
+    certificates::{self, PemValue},
+    decoded, differences,
+    ignored_changes::{UnexplainedKey, how_to_rotate},
+    is_certificate, is_checksum,
+    password_hashes::{Password, Passwords, has_hash},
+    pattern::{self, Comparison},
+    secret_data,
 };
-use crate::values::ROTATE_VALUE;
 
 /// Minimum length of a value that is searched for in other fields; shorter ones occur by chance.
 const SEARCHED_CHARS_MIN: usize = 8;
@@ -25,6 +33,9 @@ pub(crate) struct SecretValues(BTreeMap<String, SecretValue>);
 #[serde(rename_all = "camelCase")]
 struct SecretValue {
     is_generated: bool,
+    /// The namespace of the Secret after all overlays. Earlier releases did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    namespace: Option<String>,
     /// The base64 for each rotation token, so that a revert of a rotation finds the earlier value.
     by_token: BTreeMap<String, String>,
 }
@@ -40,8 +51,27 @@ impl SecretValues {
         for (name, value) in applied.0 {
             let known = self.0.entry(name).or_default();
             known.is_generated |= value.is_generated;
+            known.namespace = value.namespace;
             known.by_token.extend(value.by_token);
         }
+    }
+
+    /// The namespaces of the Secrets, for a release in a namespace.
+    pub(crate) fn namespaces<'a>(&'a self, of_release: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().map(move |(name, value)| {
+            // An overlay may have moved the objects of a release that names no namespace.
+            let printed = name.split('/').next().filter(|printed| *printed != "default");
+            value.namespace.as_deref().or(printed).unwrap_or(of_release)
+        })
+    }
+
+    /// When the generated certificates of a revision expire, by `SECRET/KEY`.
+    pub(crate) fn certificates(&self) -> BTreeMap<String, i64> {
+        let expiry = |(name, value): (&String, &SecretValue)| {
+            let text = decoded(value.by_token.values().next().filter(|_| value.is_generated)?)?;
+            Some((name.split_once('/')?.1.to_owned(), certificates::expiry(&text)?))
+        };
+        self.0.iter().filter_map(expiry).collect()
     }
 
     /// The generated values that must not appear in public fields.
@@ -55,12 +85,17 @@ impl SecretValues {
 /// What a release had before.
 pub(crate) struct History<'a> {
     pub(crate) namespace: &'a str,
+    pub(crate) overlay: &'a Overlay,
     pub(crate) known: &'a SecretValues,
     /// The tokens that the commit sets, by `SECRET` or `SECRET/KEY`.
     pub(crate) rotations: &'a BTreeMap<String, String>,
     pub(crate) deployed: Deployed<'a>,
     /// [`Kept::checksums`] of the applied revision.
     pub(crate) checksums: &'a BTreeSet<String>,
+    /// The values that the chart may have hashed, the likely ones first.
+    pub(crate) passwords: &'a [String],
+    /// In a preview, the texts that stand in for values that have not changed.
+    pub(crate) placeholders: &'a [String],
 }
 
 /// The result of [`keep`].
@@ -73,14 +108,24 @@ pub(crate) struct Kept {
     /// The checksums that the chart cannot reproduce. With `lookup` they are random only in the
     /// first revision, so later ones need this list.
     pub(crate) checksums: BTreeSet<String>,
+    /// The keys that are kept without knowing what they depend on.
+    pub(crate) unexplained: Vec<UnexplainedKey>,
     pub(crate) warnings: Vec<String>,
 }
 
 /// A key of a Secret.
 struct Slot {
     field: Field,
+    /// `NAMESPACE/SECRET/KEY`
     name: String,
     token: String,
+}
+
+impl Slot {
+    /// The namespace as printed, and `SECRET/KEY`.
+    fn split(&self) -> (&str, &str) {
+        self.name.split_once('/').unwrap_or_default()
+    }
 }
 
 impl History<'_> {
@@ -110,64 +155,160 @@ impl History<'_> {
 }
 
 /// Gives the fields in which two runs differ their earlier values, in `first`.
-pub(crate) fn keep(
-    first: &mut [Document],
-    mut second: Vec<Document>,
-    history: &History<'_>,
-) -> Kept {
-    let volatile = differences(first, &second);
+pub(crate) fn keep(first: &mut [Document], second: Vec<Document>, history: &History<'_>) -> Kept {
     let mut slots = Vec::from_iter(secret_data(first).into_iter().map(|f| history.slot(first, f)));
     // A password comes before a URL that contains it, so that the rest of the URL can change. New
-    // keys come last, so that they never replace a part of an existing one.
+    // keys come later, so that they never replace a part of an existing one.
     slots.sort_by_cached_key(|slot| {
         let is_new =
             !history.known.0.contains_key(&slot.name) && history.value(first, slot).is_none();
         (is_new, slot.field.text(first).len())
     });
-    let (mut kept, mut has_new_certificate) = (Kept::default(), false);
-    let mut generated = BTreeSet::new();
-    for slot in &slots {
-        let fresh = [slot.field.text(first), slot.field.text(&second)];
-        if fresh[0] == fresh[1] {
-            continue;
-        }
-        generated.insert(&slot.name);
-        let value = history.value(first, slot).unwrap_or_else(|| fresh[0].clone());
-        let is_public = decoded(&value).is_some_and(|text| is_certificate(&text));
-        has_new_certificate |= is_public && value == fresh[0];
-        if hides_a_change(&fresh, &value) {
-            kept.warnings.push(format!(
-                "{} is partly random, so its previous value is kept even though other lines in it have \
-                 changed: rotate it with the value {ROTATE_VALUE}",
-                slot.field.describe(first)
-            ));
-        }
-        let copies = replace(first, &volatile, &slot.field, &value);
-        replace(&mut second, &volatile, &slot.field, &value);
-        kept.copies.extend(copies.into_iter().filter(|_| !is_public));
+    let printed = Vec::from_iter(slots.iter().map(|slot| text(first, slot)));
+    let mut runs = AlignedRuns {
+        volatile: differences(first, &second),
+        first,
+        second,
+        history,
+        generated: BTreeSet::new(),
+        has_new_certificate: false,
+        kept: Kept::default(),
+    };
+    let renewed = runs.renewed_certificates(&slots);
+    let (hashes, others): (Vec<_>, Vec<_>) =
+        slots.iter().zip(&printed).partition(|(_, text)| has_hash(text));
+    for (slot, _) in &others {
+        let earlier = history.value(runs.first, slot).filter(|_| !renewed.contains(&slot.name));
+        runs.settle(slot, earlier, None);
     }
-    for slot in &slots {
-        let value = slot.field.text(first);
-        // With `lookup`, a chart returns its generated value in both runs.
-        let known = history.known.0.get(&slot.name).filter(|known| known.is_generated);
-        let is_generated = generated.contains(&slot.name)
-            || known.is_some_and(|known| known.by_token.get(&slot.token) == Some(&value));
-        if is_generated || value.len() <= EXPLICIT_CHARS_MAX {
-            let by_token = [(slot.token.clone(), value)].into();
-            kept.values.0.insert(slot.name.clone(), SecretValue { is_generated, by_token });
-        }
+    let passwords = runs.passwords(&others);
+    for (slot, _) in hashes {
+        runs.settle(slot, history.value(runs.first, slot), Some(&passwords));
     }
+    slots.iter().for_each(|slot| runs.record(slot));
+    let AlignedRuns { first, second, has_new_certificate, mut kept, .. } = runs;
     kept.warnings.extend(unused_rotations(&kept.values, history));
     keep_derived(first, &second, history, has_new_certificate, &mut kept);
     kept
 }
 
-/// Whether both runs have a line that the kept value lacks.
-fn hides_a_change(fresh: &[String; 2], kept: &str) -> bool {
-    let [first, second, kept] =
-        [&fresh[0], &fresh[1], kept].map(|v| decoded(v).unwrap_or_default());
-    let mut common = first.lines().zip(second.lines()).filter(|(a, b)| a == b);
-    !first.contains("-----BEGIN") && common.any(|(line, _)| !kept.contains(line))
+/// The decoded value of a key; empty if it is binary.
+fn text(all: &[Document], slot: &Slot) -> String {
+    decoded(&slot.field.text(all)).unwrap_or_default()
+}
+
+/// Two runs, while their generated keys get their final values.
+struct AlignedRuns<'a> {
+    first: &'a mut [Document],
+    second: Vec<Document>,
+    history: &'a History<'a>,
+    /// The fields in which they differed at the start.
+    volatile: BTreeSet<Field>,
+    /// The names of the generated keys.
+    generated: BTreeSet<String>,
+    has_new_certificate: bool,
+    kept: Kept,
+}
+
+impl AlignedRuns<'_> {
+    fn texts(&self, slot: &Slot) -> [String; 2] {
+        [text(self.first, slot), text(&self.second, slot)]
+    }
+
+    /// The names of the certificates and private keys that do not keep their values.
+    fn renewed_certificates(&mut self, slots: &[Slot]) -> BTreeSet<String> {
+        let volatile = slots.iter().filter(|slot| self.volatile.contains(&slot.field));
+        let slots =
+            Vec::from_iter(volatile.filter(|slot| text(self.first, slot).contains("-----BEGIN")));
+        let value = |slot: &&Slot| PemValue {
+            document: slot.field.document,
+            runs: self.texts(slot),
+            kept: self.history.value(self.first, slot).and_then(|value| decoded(&value)),
+        };
+        let renewed = certificates::renewed(&Vec::from_iter(slots.iter().map(value)));
+        renewed.into_iter().map(|index| slots[index].name.clone()).collect()
+    }
+
+    /// What the chart may have hashed: the other keys, which were `printed` so, and its values.
+    fn passwords(&self, printed: &[(&Slot, &String)]) -> Passwords {
+        let mut keys = Vec::from(printed);
+        keys.retain(|(_, text)| !self.history.placeholders.contains(text));
+        let of_keys = keys.into_iter().map(|(slot, printed)| Password {
+            printed: printed.clone(),
+            deployed: text(self.first, slot),
+        });
+        let of_values = self
+            .history
+            .passwords
+            .iter()
+            .map(|one| Password { printed: one.clone(), deployed: one.clone() });
+        Passwords::new(of_keys.chain(of_values).collect())
+    }
+
+    /// Gives a key its final value in both runs, if they differ in it. `earlier` is in base64.
+    fn settle(&mut self, slot: &Slot, earlier: Option<String>, passwords: Option<&Passwords>) {
+        let fresh = slot.field.text(self.first);
+        if fresh == slot.field.text(&self.second) {
+            return;
+        }
+        self.generated.insert(slot.name.clone());
+        let mut texts = self.texts(slot);
+        if let Some(passwords) = passwords.filter(|all| earlier.is_some() || all.has_replaced()) {
+            passwords.settle(&mut texts, &earlier.as_deref().and_then(decoded).unwrap_or_default());
+        }
+        let value = match earlier {
+            Some(earlier) => self.follow(slot, &texts, earlier),
+            None if passwords.is_some() => STANDARD.encode(&texts[0]),
+            None => fresh.clone(),
+        };
+        let is_public = decoded(&value).is_some_and(|text| is_certificate(&text));
+        self.has_new_certificate |= is_public && value == fresh;
+        let copies = replace(self.first, &self.volatile, &slot.field, &value);
+        replace(&mut self.second, &self.volatile, &slot.field, &value);
+        self.kept.copies.extend(copies.into_iter().filter(|_| !is_public));
+    }
+
+    /// The earlier value with the changes that both runs agree on.
+    fn follow(&mut self, slot: &Slot, [first, second]: &[String; 2], earlier: String) -> String {
+        let Some(kept) = decoded(&earlier).filter(|_| !first.is_empty()) else { return earlier };
+        if self.history.placeholders.iter().any(|one| !one.is_empty() && first.contains(one)) {
+            return earlier;
+        }
+        if first == second {
+            return if *first == kept { earlier } else { STANDARD.encode(first) };
+        }
+        let name = slot.split().1;
+        match pattern::compare(first, second, &kept) {
+            Comparison::Updated(text) => return STANDARD.encode(text),
+            Comparison::Unresolved => self.kept.warnings.push(format!(
+                "{name} is partly random, and keeps its value although the rest of it has changed: {}",
+                how_to_rotate(name)
+            )),
+            Comparison::Same if first.contains("-----BEGIN") => {}
+            Comparison::Same => {
+                let is_digest = has_hash(first) || first.split(|c: char| !c.is_alphanumeric()).any(is_checksum);
+                self.kept.unexplained.push(UnexplainedKey { name: name.to_owned(), is_digest });
+            }
+        }
+        earlier
+    }
+
+    /// Adds the final value of a key to those of the revision.
+    fn record(&mut self, slot: &Slot) {
+        let value = slot.field.text(self.first);
+        // With `lookup`, a chart returns its generated value in both runs.
+        let known = self.history.known.0.get(&slot.name).filter(|known| known.is_generated);
+        let is_generated = self.generated.contains(&slot.name)
+            || known.is_some_and(|known| known.by_token.get(&slot.token) == Some(&value));
+        if is_generated || value.len() <= EXPLICIT_CHARS_MAX {
+            let namespace = Some(self.history.overlay.apply(&[slot.split().0], "").0);
+            let by_token = [(slot.token.clone(), value)].into();
+            self.kept
+                .values
+                .0
+                .insert(slot.name.clone(), SecretValue { is_generated, namespace, by_token });
+        }
+    }
 }
 
 /// Sets a key of a Secret, and its copies among the volatile fields. Returns the copies.

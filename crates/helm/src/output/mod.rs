@@ -5,9 +5,13 @@
 //! Templates are never analyzed: a field is generated if two runs differ in it, and confidential if
 //! it differs in a run with placeholders.
 
+mod certificates;
 pub(crate) mod confidential;
 pub(crate) mod generated;
+pub(crate) mod ignored_changes;
 pub(crate) mod parse;
+mod password_hashes;
+mod pattern;
 #[cfg(test)]
 mod tests;
 
@@ -50,6 +54,11 @@ impl Document {
         [self.text("/kind"), self.text("/metadata/namespace"), self.name()]
     }
 
+    /// `Deployment web`
+    pub(crate) fn title(&self) -> String {
+        format!("{} {}", self.text("/kind"), self.name())
+    }
+
     pub(crate) fn is_secret(&self) -> bool {
         self.value["apiVersion"] == "v1" && self.value["kind"] == "Secret"
     }
@@ -82,8 +91,12 @@ impl Field {
 
     /// `spec.replicas of Deployment web`
     pub(crate) fn describe(&self, all: &[Document]) -> String {
-        let [kind, _, name] = all[self.document].id();
-        format!("{} of {kind} {name}", field_of(&self.pointer))
+        self.describe_in(&all[self.document].title())
+    }
+
+    /// As [`describe`](Self::describe), with the [title](Document::title) of its document.
+    pub(crate) fn describe_in(&self, title: &str) -> String {
+        format!("{} of {title}", field_of(&self.pointer))
     }
 
     /// Whether a field in the data of an object is base64, if it has to be.

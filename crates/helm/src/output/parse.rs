@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kinds::helm::{HOOK, HookEvents};
-use render::helm::{ReleaseOptions, documents, merge};
+use render::helm::{ReleaseOptions, documents, is_in_crds, merge};
 use serde_json::{Value, json};
 
 use super::Document;
@@ -61,7 +61,7 @@ fn encode_strings(secret: &mut Value) -> Result<(), String> {
 pub(crate) fn select(all: &mut Vec<Document>, options: &ReleaseOptions) -> Vec<String> {
     let mut warnings = Vec::new();
     all.retain(|document| {
-        if document.template.contains("/crds/") && !document.template.contains("/templates/") {
+        if is_in_crds(&document.template) {
             let advice =
                 "the files in the chart's crds/ are not applied: set includeCRDs to true or false";
             warnings.extend(options.include_crds.is_none().then(|| advice.to_owned()));

@@ -40,6 +40,9 @@ impl Release {
             |new: &Document| Some(self.deployed.iter().find(|d| d.id() == new.id())?.value.clone());
         let history = History {
             namespace: "shop",
+            overlay: &Default::default(),
+            passwords: &[],
+            placeholders: &[],
             known: &self.known,
             rotations: &self.rotations,
             deployed: &deployed,
@@ -116,12 +119,15 @@ fn adopted_and_explicit_passwords_stay_when_the_chart_generates_one() {
 }
 
 #[test]
-fn change_next_to_a_random_line_gets_a_warning() {
+fn lines_next_to_a_random_one_change_or_get_a_warning() {
     let mut release = Release::default();
-    assert_eq!(release.upgrade(r#"ini: "key=RANDOM\nport=1""#, "").warnings, [""; 0]);
-    assert!(
-        release.upgrade(r#"ini: "key=RANDOM\nport=2""#, "").warnings[0].contains("other lines")
-    );
+    release.upgrade(r#"ini: "key=RANDOM\nport=1""#, "");
+    assert_eq!(release.upgrade(r#"ini: "key=RANDOM\nport=2""#, "").warnings, [""; 0]);
+    assert_eq!(release.secret("ini"), "key=random-001\nport=2");
+
+    let warnings = release.upgrade(r#"ini: "key=RANDOM\nother=RANDOM""#, "").warnings;
+    assert!(warnings[0].contains("`mainstay.io/rotate: {db/ini: 2}`"), "{warnings:?}");
+    assert_eq!(release.secret("ini"), "key=random-001\nport=2");
 }
 
 #[test]

@@ -14,6 +14,10 @@ use tokio::net::TcpListener;
 use super::Lookups;
 use crate::Capabilities;
 
+/// Aggregated discovery. Helm repeats its discovery for each object that it has printed, which
+/// would otherwise take a request for each group.
+const DISCOVERY_TYPE: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+
 pub(super) struct Endpoint {
     listener: TcpListener,
     pub(super) port: u16,
@@ -43,14 +47,25 @@ impl Endpoint {
     /// Answers requests until the listener fails.
     pub(super) async fn serve(&self, apis: &Capabilities, lookups: &mut Lookups<'_>) -> io::Error {
         let lookups = RefCell::new(lookups);
+        let [core, groups] = apis.discovery().map(|document| document.to_string());
         let respond = |request: Request<Incoming>| {
             let path = request.uri().path().strip_prefix(&self.prefix);
             let path = path.filter(|_| request.method() == Method::GET);
-            let found = path.and_then(|path| route(path, apis, &mut lookups.borrow_mut()));
-            let status = if found.is_some() { 200 } else { 404 };
-            let response =
-                Response::builder().status(status).header(header::CONTENT_TYPE, "application/json");
-            future::ready(response.body(found.unwrap_or_else(not_found).to_string()))
+            let found = |path| route(path, apis, &mut lookups.borrow_mut());
+            let (status, content_type, body) = match path {
+                Some("/api") => (200, DISCOVERY_TYPE, core.clone()),
+                Some("/apis") => (200, DISCOVERY_TYPE, groups.clone()),
+                _ => match path.and_then(found) {
+                    Some(value) => (200, "application/json", value.to_string()),
+                    None => (404, "application/json", not_found().to_string()),
+                },
+            };
+            future::ready(
+                Response::builder()
+                    .status(status)
+                    .header(header::CONTENT_TYPE, content_type)
+                    .body(body),
+            )
         };
         let mut connections = FuturesUnordered::new();
         loop {
@@ -75,8 +90,6 @@ fn route(path: &str, apis: &Capabilities, lookups: &mut Lookups<'_>) -> Option<V
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     let (api_version, rest) = match parts.as_slice() {
         ["version"] => return Some(version(&lookups.release.options.kube_version)),
-        ["api"] => return Some(json!({ "kind": "APIVersions", "versions": ["v1"] })),
-        ["apis"] => return Some(apis.groups()),
         ["api", version, rest @ ..] => ((*version).to_owned(), rest),
         ["apis", group, version, rest @ ..] => (format!("{group}/{version}"), rest),
         _ => return None,

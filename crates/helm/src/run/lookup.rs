@@ -1,16 +1,17 @@
 //! Decides what `lookup` in a template returns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use k8s_openapi::api::core::v1::Secret;
 use kinds::helm::{is_record, release_of};
 use model::{Key, Object, Seal};
-use render::helm::Release;
+use render::helm::{Release, merge};
 use serde_json::Value;
 use sops::Keyring;
 use state::View;
 
+use super::CommitObjects;
 use crate::values::Mask;
 
 /// The cluster as a source sees it.
@@ -37,6 +38,7 @@ impl Cluster<'_> {
 /// The lookups of one run.
 pub(crate) struct Lookups<'a> {
     pub(crate) cluster: Cluster<'a>,
+    pub(crate) commit: CommitObjects<'a>,
     pub(crate) release: &'a Release,
     /// Replaces the values of Secrets that are not the release's own.
     pub(crate) mask: Option<Mask>,
@@ -49,6 +51,8 @@ pub(crate) struct Lookups<'a> {
 #[derive(Default)]
 pub(crate) struct Observed {
     pub(crate) denied: BTreeSet<Key>,
+    /// The other keys, each with its [digest](CommitObjects::digest).
+    pub(crate) asked: BTreeMap<Key, u64>,
     /// The values that it got from the release's own Secrets.
     pub(crate) own_values: BTreeSet<String>,
     /// The values that it got from other Secrets.
@@ -58,7 +62,10 @@ pub(crate) struct Observed {
 impl Lookups<'_> {
     pub(super) fn get(&mut self, key: &Key, api_version: &str) -> Option<Value> {
         self.is_allowed("get", key).then_some(())?;
-        self.shown(self.cluster.view.object(key)?, api_version)
+        let changed = self.changed(key, api_version).pop();
+        changed
+            .map(|(_, value)| value)
+            .or_else(|| self.shown(self.cluster.view.object(key)?, api_version))
     }
 
     pub(super) fn list(&mut self, key: &Key, api_version: &str) -> Vec<Value> {
@@ -66,8 +73,34 @@ impl Lookups<'_> {
             return Vec::new();
         }
         let Cluster { view, may, .. } = self.cluster;
-        let all = view.of_kind(&key.kind, Some(key.namespace.as_str()).filter(|n| !n.is_empty()));
-        all.filter(|o| may("list", o.key())).filter_map(|o| self.shown(o, api_version)).collect()
+        let stored =
+            view.of_kind(&key.kind, Some(key.namespace.as_str()).filter(|n| !n.is_empty()));
+        let mut all = BTreeMap::from_iter(
+            stored
+                .filter(|one| may("list", one.key()))
+                .filter_map(|one| Some((one.key().clone(), self.shown(one, api_version)?))),
+        );
+        all.extend(self.changed(key, api_version));
+        all.into_values().collect()
+    }
+
+    /// The objects that the commit adds or changes, as they will be.
+    fn changed(&mut self, key: &Key, api_version: &str) -> Vec<(Key, Value)> {
+        self.observed.asked.insert(key.clone(), self.commit.digest(key));
+        let Cluster { view, may, .. } = self.cluster;
+        let all = self.commit.changed(key).into_iter().map(|found| found.object);
+        let shown = |object: Object| {
+            // The cluster has set fields of a stored object, such as the address of a Service.
+            let stored = view.object(object.key()).filter(|_| !is_confidential(&object));
+            let mut value =
+                stored.and_then(|stored| self.shown(stored, api_version)).unwrap_or_default();
+            if let Some(fields) = value.as_object_mut() {
+                fields.remove("data");
+            }
+            merge(&mut value, &self.shown(&object, api_version)?);
+            Some((object.key().clone(), value))
+        };
+        all.filter(|object| may("create", object.key())).filter_map(shown).collect()
     }
 
     fn is_allowed(&mut self, verb: &str, key: &Key) -> bool {
@@ -77,7 +110,7 @@ impl Lookups<'_> {
     }
 
     fn shown(&mut self, object: &Object, api_version: &str) -> Option<Value> {
-        if object.key().is::<Secret>() || object.annotation(Seal::NAME).is_some() {
+        if is_confidential(object) {
             return self.confidential(object);
         }
         let info = self.cluster.view.kinds().lookup(&object.key().kind)?;
@@ -89,7 +122,13 @@ impl Lookups<'_> {
         if is_record(object) || is_own && self.hides_own_secrets {
             return None;
         }
-        let mut value = self.cluster.keyring.open(object).ok()?.value();
+        // What gets placeholders is not decrypted, since its commit may not be verified.
+        let is_masked = self.mask.is_some() && !is_own;
+        let mut value = if is_masked {
+            object.value()
+        } else {
+            self.cluster.keyring.open(object).ok()?.value()
+        };
         if let Some(Value::Object(annotations)) = value.pointer_mut("/metadata/annotations") {
             annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
         }
@@ -119,4 +158,8 @@ impl Lookups<'_> {
             || by_helm("meta.helm.sh/release-name", &self.release.name)
                 && by_helm("meta.helm.sh/release-namespace", &self.release.namespace)
     }
+}
+
+fn is_confidential(object: &Object) -> bool {
+    object.key().is::<Secret>() || object.annotation(Seal::NAME).is_some()
 }

@@ -4,21 +4,29 @@
 //! its error. Called by the session. Helm gets no environment, no plugins, and no API but a private
 //! endpoint that lives as long as the process.
 
+mod commit_objects;
 mod endpoint;
 pub(crate) mod errors;
 mod lookup;
-mod process;
+pub(crate) mod process;
+mod program;
+mod sandbox;
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::Duration};
 
+pub(crate) use commit_objects::CommitObjects;
 pub use lookup::Cluster;
 pub(crate) use lookup::{Lookups, Observed};
-pub use process::Helm;
+pub use program::Helm;
+pub(crate) use sandbox::Sandbox;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use self::endpoint::Endpoint;
+use self::{
+    endpoint::Endpoint,
+    process::{Input, Invocation, Limits},
+};
 use crate::{Capabilities, failure::Failure, support::on_new_thread};
 
 /// The chart's directory within the working directory.
@@ -27,11 +35,31 @@ pub(crate) const CHART_DIRECTORY: &str = "chart";
 /// Maximum number of runs that end with kinds that the endpoint does not serve.
 const ATTEMPTS_MAX: usize = 3;
 
-/// Helm's output, or the message with which it rejects the chart or the values.
-pub(crate) type Outcome = Result<String, String>;
+/// The limits of one run. The largest public charts take two seconds and 300 MiB.
+const LIMITS: Limits = Limits {
+    cpu_time: Duration::from_secs(60),
+    time: Duration::from_secs(600),
+    memory_bytes: 1 << 30,
+    file_bytes: 0,
+    advice: "check the loops in the templates",
+};
+
+/// Why a run has no output.
+#[derive(Debug)]
+pub(crate) enum RunError {
+    /// Helm rejects the chart or the values with this message, which may quote them.
+    Rejected(String),
+    /// Helm did not start, exceeded a limit, or was canceled.
+    Failed(Failure),
+}
+
+impl<T: Into<Failure>> From<T> for RunError {
+    fn from(failure: T) -> Self {
+        Self::Failed(failure.into())
+    }
+}
 
 /// Runs Helm for one release.
-#[derive(Clone)]
 pub(crate) struct Runner<'a> {
     pub(crate) helm: &'a Helm,
     /// One permit for each process that may run.
@@ -51,18 +79,21 @@ impl Runner<'_> {
         &mut self,
         values: &Value,
         lookups: &mut Lookups<'_>,
-    ) -> Result<Outcome, Failure> {
-        let mut outcome = self.run(values, lookups)?;
+    ) -> Result<String, RunError> {
+        let mut result = self.run(values, lookups);
         for _ in 1..ATTEMPTS_MAX {
-            let unknown = outcome.as_ref().err().map(|text| errors::unknown_kinds(text));
-            let Some(unknown) = unknown.filter(|kinds| !kinds.is_empty()) else { break };
+            let Err(RunError::Rejected(message)) = &result else { break };
+            let unknown = errors::unknown_kinds(message);
+            if unknown.is_empty() {
+                break;
+            }
             unknown.iter().for_each(|api| self.capabilities.add(api));
-            outcome = self.run(values, lookups)?;
+            result = self.run(values, lookups);
         }
-        Ok(outcome)
+        result
     }
 
-    fn run(&mut self, values: &Value, lookups: &mut Lookups<'_>) -> Result<Outcome, Failure> {
+    fn run(&mut self, values: &Value, lookups: &mut Lookups<'_>) -> Result<String, RunError> {
         let (program, release) = (self.helm.locate()?, lookups.release);
         self.runs += 1;
         let namespace = format!("--namespace={}", release.namespace);
@@ -71,19 +102,31 @@ impl Runner<'_> {
         arguments.extend(["--disable-openapi-validation", "--qps=100000", "--burst-limit=100000"]);
         // Without it, Helm 3 has built-in capabilities.
         arguments.extend(program.is_version_3.then_some("--validate"));
-        on_new_thread(async || {
-            let permit = self.cancellation.run_until_cancelled(self.processes.acquire()).await;
-            let _permit = permit.ok_or_else(Failure::cancelled)?;
+        let output = on_new_thread(async || {
+            let _permit = process::permit(self.processes, self.cancellation).await?;
             let endpoint = Endpoint::bind().await?;
-            fs::write(
-                self.directory.join(process::kubeconfig(endpoint.port)),
-                endpoint.kubeconfig(),
-            )?;
-            let input = values.to_string();
+            // Concurrent runs share the directory.
+            let kubeconfig = format!("kubeconfig-{}", endpoint.port);
+            fs::write(self.directory.join(&kubeconfig), endpoint.kubeconfig())?;
+            let invocation = Invocation {
+                arguments: &arguments,
+                directory: self.directory,
+                variables: &[("KUBECONFIG", kubeconfig.into())],
+                // Without Landlock's network rules, requests to other hosts end at the endpoint.
+                proxy_port: endpoint.port,
+                input: Input::Stream(&values.to_string()),
+                sandbox: Sandbox {
+                    readable: vec![self.directory],
+                    writable: Vec::new(),
+                    ports: Some(vec![endpoint.port]),
+                },
+                limits: LIMITS,
+            };
             tokio::select! {
-                outcome = program.run(&arguments, self.directory, endpoint.port, &input, self.cancellation) => outcome,
+                output = invocation.run(program, self.cancellation) => output,
                 error = endpoint.serve(&self.capabilities, lookups) => Err(error.into()),
             }
-        })?
+        })??;
+        if output.is_success { Ok(output.printed) } else { Err(RunError::Rejected(output.errors)) }
     }
 }

@@ -1,201 +1,176 @@
-//! Finds the Helm executable, and runs it in a sandbox under limits.
+//! Runs Helm in a sandbox under limits. A chart is rejected only for CPU time, memory and output,
+//! which do not depend on the load of the host.
 
 use std::{
-    env, io,
-    path::{Path, PathBuf},
+    ffi::OsString,
+    fs::File,
+    io::{self, Write},
+    path::Path,
     process::Stdio,
-    sync::{Once, OnceLock},
     time::Duration,
 };
 
-use landlock::{
-    ABI, Access, AccessFs, AccessNet, NetPort, Ruleset, RulesetAttr, RulesetCreatedAttr,
-    RulesetError, RulesetStatus, path_beneath_rules,
-};
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use rlimit::Resource;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     process::{Child, Command},
+    sync::{Semaphore, SemaphorePermit},
 };
 use tokio_util::sync::CancellationToken;
 
+use super::{Sandbox, program, program::Program};
 use crate::failure::Failure;
-
-/// Time for one run. The largest public charts take two seconds.
-const RUN_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// Memory for one run. The largest public charts take 300 MiB.
-const MEMORY_BYTES_MAX: u64 = 1 << 30;
 
 /// Output of one run. The largest public charts print 6 MiB.
 const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 
-/// The first version with `--take-ownership`.
-const VERSION_MIN: (u64, u64) = (3, 17);
+/// The unit of the CPU times in `/proc`.
+const TICK: Duration = Duration::from_millis(10);
 
-/// Where the package and the image have Helm, from the directory above mainstay's executable.
-const BUNDLED: &str = "lib/mainstay/helm";
-
-/// What a dynamically linked Helm needs in order to start.
-const SYSTEM_PATHS: [&str; 6] =
-    ["/bin", "/lib", "/lib64", "/usr/bin", "/usr/lib", "/etc/ld.so.cache"];
-
-const INSTALL: &str = "install it with `GOBIN=/usr/local/bin go install helm.sh/helm/v4/cmd/helm@v4.2.0` \
-                       or from https://helm.sh, or set source.helmBinary on the servers";
-
-/// The Helm of this host. It is looked for when a chart needs it, so installing it needs no
-/// restart.
-#[derive(Clone, Debug, Default)]
-pub struct Helm {
-    configured: Option<PathBuf>,
-    found: OnceLock<Program>,
+/// What one process may use.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    /// It also ends a process whose server was killed.
+    pub(crate) cpu_time: Duration,
+    /// The time after which the process is ended, to be tried again.
+    pub(crate) time: Duration,
+    pub(crate) memory_bytes: u64,
+    /// The size of each file that it writes.
+    pub(crate) file_bytes: u64,
+    /// What to do if it needs more CPU time or memory.
+    pub(crate) advice: &'static str,
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct Program {
-    path: PathBuf,
-    pub(super) is_version_3: bool,
+/// The standard input, which keeps confidential text off the disk.
+#[derive(Clone, Copy)]
+pub(crate) enum Input<'a> {
+    /// It is written once the limits are set.
+    Stream(&'a str),
+    /// A file in memory, which Helm can open as `/dev/stdin` more than once.
+    File(&'a str),
 }
 
-impl Helm {
-    /// The configured executable, or else the bundled one, or else the one on `PATH`.
-    pub fn new(configured: Option<PathBuf>) -> Self {
-        Self { configured, found: OnceLock::new() }
-    }
-
-    pub(crate) fn locate(&self) -> Result<&Program, String> {
-        if let Some(found) = self.found.get() {
-            return Ok(found);
-        }
-        let path = self.configured.clone().or_else(installed);
-        let path =
-            path.ok_or_else(|| format!("charts need Helm, which was not found: {INSTALL}"))?;
-        let program = Program::inspect(&path)
-            .map_err(|why| format!("cannot use {} as Helm: {why}: {INSTALL}", path.display()))?;
-        Ok(self.found.get_or_init(|| program))
-    }
+/// One run of Helm.
+pub(crate) struct Invocation<'a> {
+    pub(crate) arguments: &'a [&'a str],
+    pub(crate) directory: &'a Path,
+    pub(crate) variables: &'a [(&'a str, OsString)],
+    /// The port on the loopback interface that gets the requests to other hosts.
+    pub(crate) proxy_port: u16,
+    pub(crate) input: Input<'a>,
+    pub(crate) sandbox: Sandbox<'a>,
+    pub(crate) limits: Limits,
 }
 
-/// The name of a run's kubeconfig in the working directory, which concurrent runs share.
-pub(super) fn kubeconfig(port: u16) -> String {
-    format!("kubeconfig-{port}")
+/// The result of a process that has ended by itself.
+pub(crate) struct Output {
+    pub(crate) is_success: bool,
+    pub(crate) printed: String,
+    pub(crate) errors: String,
 }
 
-fn installed() -> Option<PathBuf> {
-    let bundled =
-        env::current_exe().ok().and_then(|exe| Some(exe.parent()?.parent()?.join(BUNDLED)));
-    let path = env::var_os("PATH").unwrap_or_default();
-    let on_path = env::split_paths(&path).map(|directory| directory.join("helm"));
-    bundled.into_iter().chain(on_path).find(|path| path.is_absolute() && path.is_file())
+/// Waits until another process may run.
+pub(crate) async fn permit<'a>(
+    processes: &'a Semaphore,
+    cancellation: &CancellationToken,
+) -> Result<SemaphorePermit<'a>, Failure> {
+    let permit = cancellation.run_until_cancelled(processes.acquire()).await;
+    permit.and_then(Result::ok).ok_or_else(Failure::cancelled)
 }
 
-impl Program {
-    fn inspect(path: &Path) -> io::Result<Self> {
-        let path = path.canonicalize()?;
-        let output =
-            command(&path).as_std_mut().args(["version", "--template={{.Version}}"]).output()?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        let mut numbers =
-            text.trim_start_matches('v').split(['.', '+']).map_while(|n| n.parse().ok());
-        match numbers.next().zip(numbers.next()) {
-            Some(version) if version >= VERSION_MIN => {
-                Ok(Self { path, is_version_3: version.0 == 3 })
-            }
-            _ => Err(io::Error::other(format!(
-                "its version is {text:?}, and 3.17 or later is required"
-            ))),
-        }
-    }
-
-    /// Runs Helm with `input` on its standard input. The calling thread stays in the sandbox.
-    pub(super) async fn run(
+impl Invocation<'_> {
+    pub(crate) async fn run(
         &self,
-        arguments: &[&str],
-        directory: &Path,
-        port: u16,
-        input: &str,
+        program: &Program,
         cancellation: &CancellationToken,
-    ) -> Result<Result<String, String>, Failure> {
-        confine(&[&self.path, directory], port).map_err(io::Error::other)?;
-        let mut command = command(&self.path);
-        // Without Landlock's network rules, requests to other hosts end at the endpoint.
-        let proxy = format!("http://127.0.0.1:{port}");
-        command
-            .envs([("HTTP_PROXY", &proxy), ("HTTPS_PROXY", &proxy)])
-            .env("KUBECONFIG", kubeconfig(port));
-        command.args(arguments).current_dir(directory);
-        let mut child =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-        let running = tokio::time::timeout(RUN_TIME_MAX, communicate(&mut child, input));
+    ) -> Result<Output, Failure> {
+        let mut child = self.spawn(program)?;
+        let running = tokio::time::timeout(self.limits.time, self.communicate(&mut child));
         let outcome = cancellation.run_until_cancelled(running).await;
         // The runtime ends with this run, so nothing else would reap the process.
         child.kill().await.unwrap_or_default();
-        outcome.ok_or_else(Failure::cancelled)?.map_err(|_| {
-            format!("Helm did not finish within {RUN_TIME_MAX:?}: check the loops in the templates")
-        })?
+        let late =
+            |_| Failure::Unavailable(format!("Helm did not finish within {:?}", self.limits.time));
+        outcome.ok_or_else(Failure::cancelled)?.map_err(late)?
     }
-}
 
-/// A command without the environment, and with a home that has no plugins and takes no caches.
-fn command(path: &Path) -> Command {
-    let mut command = Command::new(path);
-    command.env_clear().envs([
-        ("HOME", "/nonexistent"),
-        ("HELM_NO_PLUGINS", "1"),
-        ("GOMAXPROCS", "2"),
-    ]);
-    command.env("GOMEMLIMIT", (MEMORY_BYTES_MAX / 2).to_string()).env("GOGC", "400");
-    command
-}
-
-/// Limits this thread and its children to reading some paths and connecting to one port, as far as
-/// the kernel supports Landlock. Unlike namespaces, this needs no privileges.
-fn confine(paths: &[&Path], port: u16) -> Result<(), RulesetError> {
-    let readable = paths.iter().copied().chain(SYSTEM_PATHS.map(Path::new));
-    let status = Ruleset::default()
-        .handle_access(AccessFs::from_all(ABI::V4))?
-        .handle_access(AccessNet::from_all(ABI::V4))?
-        .create()?
-        .add_rules(path_beneath_rules(readable, AccessFs::from_read(ABI::V4)))?
-        .add_rule(NetPort::new(port, AccessNet::ConnectTcp))?
-        .restrict_self()?;
-    static WARNED: Once = Once::new();
-    if status.ruleset != RulesetStatus::FullyEnforced {
-        WARNED.call_once(|| tracing::warn!(event = "Helm sandbox incomplete", status = ?status.ruleset, "it needs Linux 6.7 with Landlock"));
+    fn spawn(&self, program: &Program) -> io::Result<Child> {
+        let mut command = Command::from(program::command(&program.path));
+        let proxy = format!("http://127.0.0.1:{}", self.proxy_port);
+        command
+            .envs([("HTTP_PROXY", &proxy), ("HTTPS_PROXY", &proxy)])
+            .envs(self.variables.iter().cloned());
+        command.env("GOMEMLIMIT", (self.limits.memory_bytes / 2).to_string()).env("GOGC", "400");
+        command.args(self.arguments).current_dir(self.directory).kill_on_drop(true);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).stdin(match self.input {
+            Input::Stream(_) => Stdio::piped(),
+            Input::File(text) => {
+                let mut file = File::from(memfd_create("helm", MFdFlags::MFD_CLOEXEC)?);
+                file.write_all(text.as_bytes())?;
+                file.into()
+            }
+        });
+        let runtime = tokio::runtime::Handle::current();
+        self.sandbox.start(&program.path, || {
+            let _entered = runtime.enter();
+            command.spawn()
+        })
     }
-    Ok(())
-}
 
-async fn communicate(child: &mut Child, input: &str) -> Result<Result<String, String>, Failure> {
-    // Helm waits for its values before it reads the chart, so the limits come in time. The one on
-    // CPU time ends a Helm whose server was killed.
-    let pid =
-        child.id().and_then(|id| id.try_into().ok()).ok_or(io::Error::other("Helm exited"))?;
-    let cpu_seconds = 3 * RUN_TIME_MAX.as_secs();
-    for (resource, limit) in
-        [(Resource::DATA, MEMORY_BYTES_MAX), (Resource::CPU, cpu_seconds), (Resource::CORE, 0)]
-    {
-        let limit = limit.min(resource.get()?.1);
-        rlimit::prlimit(pid, resource, Some((limit, limit)), None)?;
-    }
-    let stdin = child.stdin.take();
-    let writing = async {
-        // If Helm exits without reading, its message says why.
-        if let Some(mut stdin) = stdin {
-            stdin.write_all(input.as_bytes()).await.unwrap_or_default();
+    async fn communicate(&self, child: &mut Child) -> Result<Output, Failure> {
+        let pid =
+            child.id().and_then(|id| id.try_into().ok()).ok_or(io::Error::other("Helm exited"))?;
+        self.limit(pid)?;
+        let stdin = child.stdin.take();
+        let writing = async {
+            // If Helm exits without reading, its message says why.
+            if let (Some(mut stdin), Input::Stream(text)) = (stdin, self.input) {
+                stdin.write_all(text.as_bytes()).await.unwrap_or_default();
+            }
+            Ok(())
+        };
+        let ((), printed, errors) =
+            tokio::try_join!(writing, read(child.stdout.take()), read(child.stderr.take()))?;
+        // The kernel's count for the limit is a little ahead of this one.
+        let Limits { cpu_time: cpu_time_max, memory_bytes, advice, .. } = self.limits;
+        let is_out_of_time = cpu_time(pid).is_some_and(|used| used >= cpu_time_max.mul_f64(0.9));
+        let status = child.wait().await?;
+        match status.code() {
+            Some(code @ (0 | 1)) => Ok(Output { is_success: code == 0, printed, errors }),
+            // The Go runtime exits with 2 when an allocation fails.
+            Some(2) => Err(format!(
+                "Helm crashed or needs more than {memory_bytes} bytes of memory: {advice}"
+            )
+            .into()),
+            None if is_out_of_time => {
+                Err(format!("Helm needs more than {cpu_time_max:?} of CPU time: {advice}").into())
+            }
+            _ => Err(Failure::Unavailable(format!("Helm terminated with {status}"))),
         }
-        Ok(())
-    };
-    let ((), output, errors) =
-        tokio::try_join!(writing, read(child.stdout.take()), read(child.stderr.take()))?;
-    let status = child.wait().await?;
-    match status.code() {
-        Some(0) => Ok(Ok(output)),
-        Some(1) => Ok(Err(errors)),
-        // The Go runtime exits with 2 when an allocation fails.
-        Some(2) => Err(format!("Helm crashed or needs more than {MEMORY_BYTES_MAX} bytes of memory: check the loops in the templates").into()),
-        _ => Err(Failure::Unavailable(format!("Helm terminated with {status}"))),
     }
+
+    /// The limits come in time, because Helm waits for its values or for the network first.
+    fn limit(&self, pid: i32) -> io::Result<()> {
+        let Limits { cpu_time, memory_bytes, file_bytes, .. } = self.limits;
+        let all = [
+            (Resource::DATA, memory_bytes),
+            (Resource::CPU, cpu_time.as_secs()),
+            (Resource::FSIZE, file_bytes),
+            (Resource::CORE, 0),
+        ];
+        all.into_iter().try_for_each(|(resource, limit)| {
+            let limit = limit.min(resource.get()?.1);
+            rlimit::prlimit(pid, resource, Some((limit, limit)), None)
+        })
+    }
+}
+
+/// The CPU time of a child that is not reaped yet.
+fn cpu_time(pid: i32) -> Option<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let user_and_system = stat.rsplit(") ").next()?.split(' ').skip(11).take(2);
+    Some(TICK * user_and_system.map(|ticks| ticks.parse::<u32>().ok()).sum::<Option<u32>>()?)
 }
 
 async fn read(pipe: Option<impl AsyncRead + Unpin>) -> Result<String, Failure> {
@@ -209,4 +184,39 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>) -> Result<String, Failure> {
         );
     }
     Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a shell script in the place of Helm.
+    async fn run(script: &str, time: Duration) -> Failure {
+        let limits = Limits {
+            cpu_time: Duration::from_secs(1),
+            time,
+            memory_bytes: 1 << 30,
+            file_bytes: 0,
+            advice: "stop",
+        };
+        let invocation = Invocation {
+            arguments: &["-c", script],
+            directory: Path::new("/"),
+            variables: &[],
+            proxy_port: 1,
+            input: Input::Stream(""),
+            sandbox: Sandbox::default(),
+            limits,
+        };
+        let program = Program { path: "/bin/sh".into(), is_version_3: false };
+        invocation.run(&program, &CancellationToken::new()).await.err().unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_cpu_time_rejects_a_chart() {
+        let busy = run("while :; do :; done", Duration::from_secs(600)).await;
+        assert_eq!(busy, Failure::Invalid("Helm needs more than 1s of CPU time: stop".to_owned()));
+        let slow = run("exec /bin/sleep 60", Duration::from_millis(50)).await;
+        assert_eq!(slow, Failure::Unavailable("Helm did not finish within 50ms".to_owned()));
+    }
 }

@@ -4,10 +4,14 @@
 //! by `gitops` while it renders a kustomization. Nothing is recorded here: the commit may still be
 //! rejected.
 
+mod error;
 mod rendering;
+mod runs;
+mod settlement;
+mod takeover;
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     io,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
@@ -16,19 +20,23 @@ use std::{
 use k8s_openapi::api::core::v1::Secret;
 use kinds::helm::ReleaseRevision;
 use model::Key;
-use render::helm::{
-    ChartManifest, Release, ReleaseFailure, ReleaseOptions, ReleaseResult, RenderedRelease,
+use render::{
+    Manifests,
+    helm::{
+        ChartManifest, Release, ReleaseFailure, ReleaseOptions, ReleaseResult, RenderedRelease,
+    },
 };
 use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use self::rendering::Rendering;
+use self::{rendering::Rendering, takeover::Inheritance};
 use crate::{
     Capabilities, Cluster, Credentials, Directories, Helm, Network, Store, chart,
     failure::Failure,
-    fetch::{Client, Downloads},
+    fetch::{Client, Downloads, Indexes},
     record::{Ledger, Record, Revision},
+    run::CommitObjects,
     support::digest,
     values,
 };
@@ -61,6 +69,8 @@ pub struct Charts {
     helm: Helm,
     store: Store,
     network: Network,
+    has_host_logins: bool,
+    indexes: Indexes,
     /// The newest first.
     cache: Mutex<VecDeque<Arc<RenderedRelease>>>,
     apply_processes: Semaphore,
@@ -74,10 +84,23 @@ impl Charts {
             helm,
             store,
             network,
+            has_host_logins: false,
+            indexes: Indexes::default(),
             cache: Mutex::default(),
             apply_processes: Semaphore::new(PROCESSES_MAX),
             preview_processes: Semaphore::new(PROCESSES_MAX),
         }
+    }
+
+    /// Lets the source use the registry logins and credential helpers of this host.
+    #[must_use]
+    pub fn with_host_logins(self) -> Self {
+        Self { has_host_logins: true, ..self }
+    }
+
+    fn client(&self, mode: Mode) -> Client<'_> {
+        let Self { helm, network, has_host_logins, indexes, .. } = self;
+        Client::new(helm, self.processes(mode), indexes, *network, *has_host_logins)
     }
 
     /// The permits for Helm processes. Previews never take those of a commit that is applied.
@@ -90,6 +113,7 @@ impl Charts {
 
     /// Removes old downloads that no revision refers to.
     pub fn prune(&self, cluster: Cluster<'_>) -> io::Result<()> {
+        self.indexes.prune();
         let records = Record::all(cluster.view, cluster.keyring, cluster.source);
         let revisions = records.flat_map(|record| record.index.revisions);
         self.store.prune(&revisions.flat_map(|revision| revision.downloads).collect())
@@ -98,7 +122,7 @@ impl Charts {
     /// Downloads what the recorded revisions use and this server lacks, because it may become the
     /// leader while a repository is down.
     pub fn prefetch(&self, cluster: Cluster<'_>, credentials: impl Fn() -> Vec<Credentials>) {
-        let (mut client, store) = (Client::new(self.network), &self.store);
+        let (mut client, store) = (self.client(Mode::Apply), &self.store);
         for record in Record::all(cluster.view, cluster.keyring, cluster.source) {
             let used = record.index.revisions.iter().flat_map(|revision| &revision.downloads);
             let missing = BTreeSet::from_iter(used.filter(|digest| !store.has(digest)));
@@ -141,7 +165,11 @@ pub struct Session<'a> {
     pub capabilities: Capabilities,
     /// Ends the running Helm, and starts no other.
     pub cancellation: CancellationToken,
-    client: Client,
+    client: Client<'a>,
+    /// The objects of the commit, once they are known.
+    commit: Option<Manifests>,
+    /// What the releases looked up that Helm rejected, as in [`RenderedRelease::lookups`].
+    failed_lookups: BTreeMap<String, BTreeMap<Key, u64>>,
     start: Instant,
 }
 
@@ -159,7 +187,9 @@ impl<'a> Session<'a> {
             mode,
             capabilities,
             cancellation: CancellationToken::new(),
-            client: Client::new(charts.network),
+            client: charts.client(mode),
+            commit: None,
+            failed_lookups: BTreeMap::new(),
             start: Instant::now(),
         }
     }
@@ -174,11 +204,31 @@ impl<'a> Session<'a> {
         is_change
     }
 
+    /// Lets `lookup` see the objects of the commit. Returns whether a release that failed would now
+    /// find others.
+    pub fn set_commit(&mut self, commit: &Manifests) -> bool {
+        self.commit = Some(commit.clone());
+        let failed = std::mem::take(&mut self.failed_lookups);
+        failed.iter().any(|(release, lookups)| !self.commit_objects(release).agree_with(lookups))
+    }
+
+    fn commit_objects<'s>(&'s self, release: &'s str) -> CommitObjects<'s> {
+        CommitObjects { view: self.cluster.view, manifests: self.commit.as_ref(), release }
+    }
+
     /// Whether an earlier output is still the answer to its release.
     pub fn is_current(&self, rendered: &RenderedRelease) -> bool {
+        let record = self.record(&rendered.id);
+        let has_same_predecessor = || {
+            takeover::inheritance(self.cluster, &record)
+                .is_ok_and(|now| now.predecessor == rendered.predecessor)
+        };
         (self.mode == Mode::Preview || !rendered.stored.is_empty())
             && self.capabilities.agrees_with(&rendered.revision.capabilities)
-            && self.record(&rendered.id).accepts(rendered)
+            && record.accepts(rendered)
+            && (record.has(&rendered.revision)
+                || self.commit_objects(&rendered.id).agree_with(&rendered.lookups)
+                    && (record.exists() || has_same_predecessor()))
     }
 
     /// The output of a release whose chart may be among `files`.
@@ -191,28 +241,33 @@ impl<'a> Session<'a> {
             return Ok(found);
         }
         let record = self.record(&release.id);
-        let ledger = record.ledger().map_err(invalid)?;
-        let rendered = match self.recorded(&record, |entry| entry.inputs == inputs) {
-            Some((entry, revision, stored)) => {
-                self.seal(&record, &ledger, entry, revision, Some(stored))
+        let Inheritance { ledger, predecessor, warning } =
+            takeover::inheritance(self.cluster, &record).map_err(invalid)?;
+        // A new record has a key of its own.
+        let ledger = if record.exists() { ledger } else { Ledger { key: Vec::new(), ..ledger } };
+        if let Some((entry, revision, stored)) =
+            self.recorded(&record, |entry| entry.inputs == inputs)
+        {
+            let rendered = self.seal(&record, &ledger, entry, revision, Some(stored));
+            return Ok(self.charts.remember(rendered.map_err(invalid)?));
+        }
+        self.check_limits().map_err(|failure| failure.of(release))?;
+        self.client.cancellation = self.cancellation.clone();
+        let mut lookups = BTreeMap::new();
+        let rendering = Rendering { session: self, release, record: &record, ledger: &ledger };
+        match rendering.run(files, &mut lookups) {
+            Ok((entry, mut revision)) => {
+                revision.warnings.extend(warning);
+                let entry = ReleaseRevision { inputs, ..entry };
+                let rendered =
+                    self.seal(&record, &ledger, entry, revision, None).map_err(invalid)?;
+                Ok(self.charts.remember(RenderedRelease { predecessor, lookups, ..rendered }))
             }
-            None => {
-                self.check_limits().map_err(|failure| failure.of(release))?;
-                let rendering =
-                    Rendering { session: self, release, record: &record, ledger: &ledger };
-                match rendering.run(files) {
-                    Ok((entry, revision)) => self.seal(
-                        &record,
-                        &ledger,
-                        ReleaseRevision { inputs, ..entry },
-                        revision,
-                        None,
-                    ),
-                    Err(failure) => return self.assume_applied(&record, &ledger, failure),
-                }
+            Err(error) => {
+                self.failed_lookups.insert(release.id.clone(), lookups);
+                self.assume_applied(&record, &ledger, error.into_failure(release))
             }
-        };
-        Ok(self.charts.remember(rendered.map_err(invalid)?))
+        }
     }
 
     fn record(&self, release: &str) -> Record<'a> {
@@ -313,6 +368,7 @@ impl<'a> Session<'a> {
             base: record.applied().cloned(),
             recipients: record.index.recipients.clone(),
             stored,
+            ..RenderedRelease::default()
         })
     }
 }

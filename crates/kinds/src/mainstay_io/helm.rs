@@ -13,6 +13,10 @@ use super::order::HookPhase;
 /// The annotation with the release that an object belongs to: `namespace/name`.
 pub const RELEASE: &str = "mainstay.io/release";
 
+/// The value with which a commit rotates generated values: a map from `SECRET` or `SECRET/KEY` to
+/// any token.
+pub const ROTATE_VALUE: &str = "mainstay.io/rotate";
+
 /// The annotation with the events on which a hook runs: `pre-install,pre-upgrade`.
 pub const HOOK: &str = "helm.sh/hook";
 
@@ -89,6 +93,10 @@ pub struct ReleaseIndex {
     pub revisions: Vec<ReleaseRevision>,
     /// The hooks that have succeeded or were not due, as object paths.
     pub finished_hooks: BTreeSet<String>,
+    /// When each generated certificate of the applied revision expires, by `SECRET/KEY`, in seconds
+    /// since the Unix epoch. Records of earlier releases lack it until the next sync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificates: Option<BTreeMap<String, i64>>,
     /// A checksum of the encrypted part, which shows damage without a key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sealed_checksum: Option<u64>,

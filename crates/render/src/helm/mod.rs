@@ -8,12 +8,18 @@ mod ignore;
 mod origin;
 mod values;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 pub use ignore::{HELM_IGNORE_FILE, HelmIgnore};
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::{
+    api::core::v1::Secret,
+    apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
+};
 use kinds::helm::{RECORD_NAMESPACE, ReleaseRevision};
-use model::{Key, Problem};
+use model::{Key, Object, Problem};
 pub use origin::ChartOrigin;
 use serde_json::Value;
 pub use values::{Values, field_of, leaves, merge, steps, text_of};
@@ -49,7 +55,7 @@ pub struct RemoteChart {
 /// A chart with its values and options.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Release {
-    /// Identifies the release within its source: `namespace/name`, after all overlays.
+    /// Identifies the release: `namespace/name`, after all overlays.
     pub id: String,
     /// What happens to the names of its objects.
     pub overlay: Overlay,
@@ -151,6 +157,10 @@ pub struct RenderedRelease {
     pub base: Option<String>,
     /// The age recipients of the record at that time.
     pub recipients: Vec<String>,
+    /// The record of another source that this revision takes over.
+    pub predecessor: Option<Key>,
+    /// What the chart looked up, each with a digest of the commit's changes to it.
+    pub lookups: BTreeMap<Key, u64>,
     /// The revision as it is stored; empty for a preview, which must not be applied.
     pub stored: Vec<u8>,
 }
@@ -189,6 +199,22 @@ pub(crate) fn duplicates<'a>(all: impl Iterator<Item = &'a CommitRelease>) -> Ve
     let again = all.map(|one| &one.release).filter(|release| !known.insert(&release.id));
     let fix = "give one of them another releaseName or namespace";
     again.map(|one| one.problem(format!("release {} is declared twice: {fix}", one.id))).collect()
+}
+
+/// Whether the path of a template, as Helm prints it, is that of a file in `crds/`.
+pub fn is_in_crds(template: &str) -> bool {
+    template.contains("/crds/") && !template.contains("/templates/")
+}
+
+/// Whether two releases bring the same CustomResourceDefinition. As in Helm, the first one has it.
+pub(crate) fn is_shared_definition(first: &Object, other: &Object) -> bool {
+    let content = |object: &Object| {
+        let mut value = object.value();
+        value["metadata"]["annotations"].as_object_mut()?.remove(kinds::helm::RELEASE)?;
+        Some(value)
+    };
+    first.key().is::<CustomResourceDefinition>()
+        && content(first).is_some_and(|first| Some(first) == content(other))
 }
 
 /// The first Secret of the record of a release.

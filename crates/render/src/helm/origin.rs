@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::Problem;
 use serde_json::Value;
 
-use super::{Release, leaves, steps, text_of};
+use super::{Release, is_in_crds, leaves, steps, text_of};
 use crate::yaml;
 
 /// The release and the template that an object comes from.
@@ -16,6 +16,11 @@ pub struct ChartOrigin {
 }
 
 impl ChartOrigin {
+    /// Whether the object is from a file in `crds/`.
+    pub(crate) fn is_in_crds(&self) -> bool {
+        is_in_crds(&self.template)
+    }
+
     /// Adds the object and its template to a problem, and moves it to the value's line if one is
     /// found.
     pub(crate) fn explain(&self, object: &Value, problem: &mut Problem) {

@@ -106,7 +106,9 @@ fn run(files: &mut dyn Files, folder: &str, budget: &mut Budget, traced: bool) -
     let mut known = BTreeSet::new();
     for twice in set.iter().filter(|resource| !known.insert(resource.id())) {
         let (file, line) = (twice.position.source.path.clone(), twice.position.line);
-        let message = format!("the rendered output contains {} twice: keep one", twice.shown());
+        let fix =
+            if twice.is_in_crds() { "set `includeCRDs: false` in one release" } else { "keep one" };
+        let message = format!("the rendered output contains {} twice: {fix}", twice.shown());
         build.problems.push(Problem { file, line, field: String::new(), message, reason: None });
     }
     for resource in &mut set {

@@ -126,6 +126,16 @@ impl Resource {
         }
     }
 
+    /// Whether both are the same file in `crds/` of two releases, which Helm installs once.
+    pub(super) fn repeats_definition(&self, first: &Self) -> bool {
+        self.is_in_crds() && first.is_in_crds() && self.value == first.value
+    }
+
+    /// Whether the object is from a file in `crds/` of a chart.
+    pub(super) fn is_in_crds(&self) -> bool {
+        self.chart.as_ref().is_some_and(|chart| chart.is_in_crds())
+    }
+
     fn text(&self, field: &str) -> &str {
         self.value.get(field).and_then(Value::as_str).unwrap_or_default()
     }
@@ -320,7 +330,9 @@ pub(super) fn append(
     for resource in more {
         let id = resource.id();
         if let Some(at) = known.get(&id) {
-            twice.push((resource, set[*at].position.clone()));
+            if !resource.repeats_definition(&set[*at]) {
+                twice.push((resource, set[*at].position.clone()));
+            }
             continue;
         }
         known.insert(id, set.len());

@@ -93,7 +93,10 @@ impl Build<'_> {
             let mut resource = Resource::new(value, position.clone());
             let template = manifest.template.clone();
             resource.chart = Some(ChartOrigin { release: release.clone(), template });
-            set.push(resource);
+            if !resource.is_in_crds() || !set.iter().any(|first| resource.repeats_definition(first))
+            {
+                set.push(resource);
+            }
         }
         self.releases.rendered.push(CommitRelease { release, rendered });
     }

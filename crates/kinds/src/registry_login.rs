@@ -1,4 +1,4 @@
-//! The logins with which a node may pull images for a pod
+//! The logins with which a host may pull images and charts
 //! (kubernetes.io/docs/concepts/containers/images, "Using a private registry").
 
 use std::{cmp::Reverse, fmt};

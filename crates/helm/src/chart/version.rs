@@ -1,11 +1,11 @@
-//! Version ranges in Helm's syntax, translated to that of the crate `semver`.
+//! Version ranges in Helm's syntax, translated to that of the crate `semver`. They decide whether a
+//! chart has a dependency already, which must be known without a download.
 
 use semver::{Comparator, Prerelease, Version};
 
 /// A version or a range: `1.2.3`, `1.x`, `~1.2`, `>=1 <3 || 4.0 - 4.5`.
 #[derive(Debug)]
 pub(crate) struct VersionRange {
-    text: String,
     /// One alternative must hold with all its conditions.
     alternatives: Vec<Vec<Condition>>,
 }
@@ -17,17 +17,8 @@ struct Condition {
 }
 
 impl VersionRange {
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let alternatives = text.split("||").map(conditions).collect::<Option<_>>();
-        let alternatives = alternatives.ok_or_else(|| {
-            format!("invalid version {text:?}: use a version such as 1.2.3, or a range such as 1.x")
-        })?;
-        Ok(Self { text: text.trim().to_owned(), alternatives })
-    }
-
-    /// The text, if it is a single version.
-    pub(super) fn exact(&self) -> Option<&str> {
-        Version::parse(self.text.trim_start_matches('v')).ok().map(|_| self.text.as_str())
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        Some(Self { alternatives: text.split("||").map(conditions).collect::<Option<_>>()? })
     }
 
     pub(crate) fn contains(&self, text: &str) -> bool {
@@ -39,24 +30,6 @@ impl VersionRange {
         version(text)
             .is_some_and(|version| self.alternatives.iter().any(|all| holds(all, &version)))
     }
-
-    /// The item with exactly this version, or else with the highest version in the range.
-    pub(super) fn select<'a, T>(
-        &self,
-        chart: &str,
-        items: &'a [T],
-        version_of: impl Fn(&T) -> &str,
-    ) -> Result<&'a T, String> {
-        let rank = |item: &&T| (version_of(item) == self.text, version(version_of(item)));
-        let found = items.iter().filter(|item| self.contains(version_of(item))).max_by_key(rank);
-        found.ok_or_else(|| {
-            let latest = items.iter().max_by_key(rank).map_or("none", &version_of);
-            format!(
-                "chart {chart} has no version that matches {:?}; the latest is {latest}",
-                self.text
-            )
-        })
-    }
 }
 
 impl Condition {
@@ -66,7 +39,10 @@ impl Condition {
         let is_same =
             (*major, *minor, *patch) == (version.major, Some(version.minor), Some(version.patch));
         let pre = if is_same && !pre.is_empty() { version.pre.clone() } else { Prerelease::EMPTY };
-        self.comparator.matches(&Version { pre, ..version.clone() }) != self.is_negated
+        let own = if patch.is_some() { self.comparator.pre.clone() } else { Prerelease::EMPTY };
+        Comparator { pre: own, ..self.comparator.clone() }
+            .matches(&Version { pre, ..version.clone() })
+            != self.is_negated
     }
 }
 
@@ -74,6 +50,17 @@ impl Condition {
 fn version(text: &str) -> Option<Version> {
     let text = text.trim_start_matches('v');
     ["", ".0", ".0.0"].iter().find_map(|zeros| Version::parse(&format!("{text}{zeros}")).ok())
+}
+
+/// `semver` takes a prerelease only after three numbers, and Helm also in `1.x-0` and `1.0-0`.
+fn comparator(sign: &str, number: &str) -> Option<Comparator> {
+    Comparator::parse(&format!("{sign}{number}")).ok().or_else(|| {
+        let (number, pre) = number.split_once('-')?;
+        Some(Comparator {
+            pre: Prerelease::new(pre).ok()?,
+            ..Comparator::parse(&format!("{sign}{number}")).ok()?
+        })
+    })
 }
 
 fn conditions(text: &str) -> Option<Vec<Condition>> {
@@ -96,9 +83,8 @@ fn conditions(text: &str) -> Option<Vec<Condition>> {
             other => other,
         };
         if !number.starts_with(['*', 'x', 'X']) {
-            let comparator =
-                Comparator::parse(&format!("{sign}{}", number.trim_start_matches('v')));
-            all.push(Condition { comparator: comparator.ok()?, is_negated: written == "!=" });
+            let comparator = comparator(sign, number.trim_start_matches('v'));
+            all.push(Condition { comparator: comparator?, is_negated: written == "!=" });
         }
     }
     operator.is_empty().then_some(all)
@@ -109,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_select_the_highest_version() {
+    fn ranges_end_at_the_right_version() {
         let versions =
             ["0.9.0", "1.2.0", "1.2.10", "v1.3.0", "2.0.0-rc.1", "2.0.0", "3.0.0-beta.1"];
         for (range, expected) in [
@@ -125,11 +111,16 @@ mod tests {
             ("0.x || 1.0 - 1.2.5", "1.2.0"),
             ("2.0.0-rc.1", "2.0.0-rc.1"),
             (">0.0.0-0", "3.0.0-beta.1"),
+            ("1.x.x-0", "v1.3.0"),
+            (">=1.0-0", "3.0.0-beta.1"),
         ] {
-            let found = VersionRange::parse(range).unwrap().select("a", &versions, |v| v);
-            assert_eq!(found, Ok(&expected), "{range}");
+            let parsed = VersionRange::parse(range).unwrap();
+            assert_eq!(
+                versions.iter().rfind(|one| parsed.contains(one)),
+                Some(&expected),
+                "{range}"
+            );
         }
-        assert!(VersionRange::parse("latest").is_err());
-        assert!(VersionRange::parse("4.x").unwrap().select("a", &versions, |v| v).is_err());
+        assert!(VersionRange::parse("latest").is_none());
     }
 }

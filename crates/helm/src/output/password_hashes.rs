@@ -1,0 +1,87 @@
+//! The hashes that `htpasswd` and `bcrypt` in a template make. Their salt is random, so they differ
+//! in each run, but each must stay the hash of its password.
+
+use std::{cell::Cell, sync::LazyLock};
+
+use regex::Regex;
+
+use crate::support::pattern;
+
+/// Maximum number of hashes that are computed for one release; each takes about 60 ms.
+const COMPUTATIONS_MAX: usize = 100;
+
+/// The hashes with Helm's cost. A higher one could take minutes.
+static HASH: LazyLock<Regex> = LazyLock::new(|| pattern(r"\$2[aby]\$10\$[./A-Za-z0-9]{53}"));
+
+/// The cost in that pattern.
+const COST: u32 = 10;
+
+/// A text that a chart may have hashed.
+pub(super) struct Password {
+    /// The text in the first run.
+    pub(super) printed: String,
+    /// The text that is deployed, which differs for a generated password that is kept.
+    pub(super) deployed: String,
+}
+
+/// Finds the passwords of hashes by trying the likely ones.
+pub(super) struct Passwords {
+    all: Vec<Password>,
+    computations: Cell<usize>,
+}
+
+pub(super) fn has_hash(text: &str) -> bool {
+    HASH.is_match(text)
+}
+
+impl Passwords {
+    pub(super) fn new(mut all: Vec<Password>) -> Self {
+        let mut known = std::collections::BTreeSet::new();
+        // bcrypt takes 72 bytes.
+        all.retain(|one| {
+            (1..=72).contains(&one.printed.len()) && known.insert(one.printed.clone())
+        });
+        Self { all, computations: Cell::new(0) }
+    }
+
+    /// Whether a hash that has no earlier value can be of a password that is not deployed.
+    pub(super) fn has_replaced(&self) -> bool {
+        self.all.iter().any(|one| one.printed != one.deployed)
+    }
+
+    /// Gives both runs the same hash wherever its password is found: the one in `kept` if that is
+    /// still right, and otherwise a new one.
+    pub(super) fn settle(&self, runs: &mut [String; 2], kept: &str) {
+        let hashes =
+            |text: &str| Vec::from_iter(HASH.find_iter(text).map(|one| one.as_str().to_owned()));
+        let mut earlier = hashes(kept);
+        for (first, second) in hashes(&runs[0]).into_iter().zip(hashes(&runs[1])) {
+            earlier.retain(|hash| *hash != first);
+            let Some(password) = self.find(&first, &second) else { continue };
+            let unchanged = earlier.iter().position(|hash| is_hash_of(&password.deployed, hash));
+            let hash = match unchanged {
+                Some(index) => earlier.remove(index),
+                None if password.printed == password.deployed => first.clone(),
+                None => hash_of(&password.deployed).unwrap_or_else(|| first.clone()),
+            };
+            *runs = [runs[0].replace(&first, &hash), runs[1].replace(&second, &hash)];
+        }
+    }
+
+    fn find(&self, first: &str, second: &str) -> Option<&Password> {
+        (first != second).then_some(())?;
+        let is_affordable = |_: &&Password| {
+            self.computations.replace(self.computations.get() + 1) < COMPUTATIONS_MAX
+        };
+        self.all.iter().take_while(is_affordable).find(|one| is_hash_of(&one.printed, first))
+    }
+}
+
+fn is_hash_of(password: &str, hash: &str) -> bool {
+    bcrypt::verify(password, hash).unwrap_or(false)
+}
+
+fn hash_of(password: &str) -> Option<String> {
+    let hash = bcrypt::hash_with_salt(password, COST, rand::random()).ok()?;
+    Some(hash.format_for_version(bcrypt::Version::TwoA))
+}

@@ -1,0 +1,188 @@
+//! Runs Helm as often as it takes to tell random and confidential fields from the others.
+
+use std::{collections::BTreeMap, time::Instant};
+
+use kinds::container_output::redact;
+use model::Key;
+use serde_json::json;
+
+use super::{
+    error::RenderError,
+    rendering::{Prepared, Rendering},
+};
+use crate::{
+    output::{self, Document, parse},
+    run::{Lookups, Observed, RunError, Runner},
+    support::in_parallel,
+    values::{self, Mask, ReleaseValues},
+};
+
+/// Maximum number of denied lookups that are reported for one release.
+const REPORTED_MAX: usize = 10;
+
+/// The aligned outputs of Helm.
+pub(super) struct Runs {
+    pub(super) first: Vec<Document>,
+    pub(super) second: Vec<Document>,
+    /// The run with placeholders, if the chart got confidential values and accepts placeholders.
+    pub(super) masked: Option<Vec<Document>>,
+    /// The confidential values that the chart got; `None` if there are none, not even masked ones.
+    pub(super) secrets: Option<Vec<String>>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// What one run has printed, and what it has asked for.
+type Run = (Result<String, RunError>, Observed);
+
+/// The confidential values that a chart got.
+struct Confidential {
+    /// As in [`Runs::secrets`].
+    secrets: Option<Vec<String>>,
+    /// These values, and those of the release's own Secrets.
+    hidden: Vec<String>,
+    is_masked: bool,
+}
+
+impl Confidential {
+    fn rejection(&self, message: &str) -> RenderError {
+        let has_placeholders = self.is_masked && self.secrets.is_some();
+        RenderError::Template { message: redact(message, &self.hidden), has_placeholders }
+    }
+
+    fn printed(&self, result: Result<String, RunError>) -> Result<String, RenderError> {
+        result.map_err(|error| match error {
+            RunError::Rejected(message) => self.rejection(&message),
+            RunError::Failed(failure) => failure.into(),
+        })
+    }
+}
+
+impl Rendering<'_, '_> {
+    /// Two runs with the same input, and between them one with placeholders, so that a field with
+    /// the time counts as random.
+    pub(super) fn run_helm(
+        &self,
+        prepared: &Prepared,
+        values: &ReleaseValues<'_>,
+        is_rotation: bool,
+        lookups: &mut BTreeMap<Key, u64>,
+    ) -> Result<Runs, RenderError> {
+        let (start, mask) = (Instant::now(), self.mask());
+        let run = |runner: &mut Runner<'_>, mask| {
+            self.run_once(runner, prepared, values, mask, is_rotation)
+        };
+        let (mut runner, mut other) = (self.runner(prepared), self.runner(prepared));
+        // The first run of a chart with definitions finds out which kinds the others need.
+        let is_concurrent =
+            values::encrypted(self.release).next().is_none() && !prepared.chart.has_crds();
+        let ((first, observed), concurrent) =
+            in_parallel(|| run(&mut runner, mask), || is_concurrent.then(|| run(&mut other, mask)));
+        let confidential = self.confidential(values, &observed);
+        lookups.clone_from(&observed.asked);
+        let first = confidential.printed(first)?;
+        let masked = match confidential
+            .secrets
+            .is_some()
+            .then(|| run(&mut runner, Some(Mask::Contrast)).0)
+        {
+            Some(Err(RunError::Failed(failure))) => return Err(failure.into()),
+            result => result.and_then(Result::ok),
+        };
+        let concurrent = concurrent.filter(|_| confidential.secrets.is_none());
+        let second =
+            confidential.printed(concurrent.unwrap_or_else(|| run(&mut runner, mask)).0)?;
+        tracing::info!(
+            event = "release rendered",
+            source = self.session.cluster.source,
+            release = self.release.id,
+            mode = ?self.session.mode,
+            runs = runner.runs + other.runs,
+            ms = start.elapsed().as_millis()
+        );
+        let mut all = parse::parse(&first).map_err(|message| confidential.rejection(&message))?;
+        // Helm also asks for each object that it has printed.
+        let is_printed = |key: &Key| {
+            all.iter().any(|one| one.id()[0] == key.kind.kind && one.name() == key.name)
+        };
+        lookups.retain(|key, _| !is_printed(key));
+        let denied = observed.denied.iter().filter(|key| !is_printed(key)).take(REPORTED_MAX);
+        let denied =
+            Vec::from_iter(denied.map(|key| redact(&denied_lookup(key), &confidential.hidden)));
+        let warnings = [parse::select(&mut all, &self.release.options), denied].concat();
+        let second = self
+            .aligned(&all, &first, &second)
+            .map_err(|message| confidential.rejection(&message))?;
+        let masked = masked.and_then(|masked| self.aligned(&all, &first, &masked).ok());
+        Ok(Runs { first: all, second, masked, secrets: confidential.secrets, warnings })
+    }
+
+    fn runner<'r>(&'r self, prepared: &'r Prepared) -> Runner<'r> {
+        let session = &*self.session;
+        let mut capabilities = session.capabilities.clone();
+        self.release.options.api_versions.iter().for_each(|api| capabilities.add(api));
+        Runner {
+            helm: &session.charts.helm,
+            processes: session.charts.processes(session.mode),
+            cancellation: &session.cancellation,
+            directory: prepared.directory.path(),
+            capabilities,
+            runs: 0,
+        }
+    }
+
+    fn run_once(
+        &self,
+        runner: &mut Runner<'_>,
+        prepared: &Prepared,
+        values: &ReleaseValues<'_>,
+        mask: Option<Mask>,
+        is_rotation: bool,
+    ) -> Run {
+        let release = self.release;
+        let defaults = if release.options.prefers_defaults {
+            prepared.chart.own_defaults()
+        } else {
+            json!({})
+        };
+        let mut lookups = Lookups {
+            cluster: self.session.cluster,
+            commit: self.session.commit_objects(&release.id),
+            release,
+            mask,
+            hides_own_secrets: self.mask().is_some()
+                || is_rotation
+                || self.record.applied().is_none(),
+            observed: Observed::default(),
+        };
+        (runner.template(&values.for_helm(&defaults, mask), &mut lookups), lookups.observed)
+    }
+
+    fn confidential(&self, values: &ReleaseValues<'_>, observed: &Observed) -> Confidential {
+        let is_masked = self.mask().is_some();
+        let mut secrets = if is_masked { Vec::new() } else { values.plaintexts() };
+        secrets.extend(observed.foreign_values.iter().cloned());
+        let hidden = secrets.iter().chain(&observed.own_values).cloned().collect();
+        let has_any =
+            values::encrypted(self.release).next().is_some() || !observed.foreign_values.is_empty();
+        Confidential { secrets: has_any.then_some(secrets), hidden, is_masked }
+    }
+
+    /// The objects of another run, in the order of those of the first.
+    fn aligned(
+        &self,
+        documents: &[Document],
+        first: &str,
+        other: &str,
+    ) -> Result<Vec<Document>, String> {
+        if other == first {
+            return Ok(documents.to_vec());
+        }
+        let mut others = parse::parse(other)?;
+        parse::select(&mut others, &self.release.options);
+        Ok(output::align(documents, &others))
+    }
+}
+
+fn denied_lookup(key: &Key) -> String {
+    format!("lookup found nothing, because this source is not allowed to read {key}")
+}
