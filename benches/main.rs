@@ -18,6 +18,7 @@ mod growth;
 mod helm;
 mod idle;
 mod ingress;
+mod large_chart;
 mod list;
 mod member;
 #[allow(dead_code, reason = "a measurement uses a part of it")]
@@ -56,7 +57,7 @@ static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
 type Run = fn() -> Result<()>;
 
 /// The measurements by name.
-const ALL: [(&str, Run); 29] = [
+const ALL: [(&str, Run); 30] = [
     ("admission", admission::run),
     ("agent", agent::run),
     ("bump", folders::bumped),
@@ -66,6 +67,7 @@ const ALL: [(&str, Run); 29] = [
     ("folders", folders::run),
     ("growth", growth::run),
     ("helm", helm::run),
+    ("large-chart", large_chart::run),
     ("idle", idle::run),
     ("ingress", ingress::run),
     ("list", list::run),

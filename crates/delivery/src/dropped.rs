@@ -1,12 +1,10 @@
 //! Reports unpushed commits that were dropped in favor of the branch.
 
-use std::collections::BTreeSet;
-
 use kinds::{DroppedCommit, GitSource};
-use model::{Key, Object, Timestamp};
+use model::{Key, Timestamp};
 use state::{Command, NewEvent, Op, View};
 
-use crate::{candidate::Candidate, unpushed};
+use crate::candidate::Candidate;
 
 /// Seconds for which later commits keep listing a dropped commit: until its author has looked
 /// again.
@@ -17,21 +15,6 @@ const LISTED_MAX: usize = 100;
 
 /// The reporter of events.
 const REPORTER: &str = "commit-controller";
-
-/// The unpushed commits of the removed units whose objects a candidate adopts. They changed a
-/// directory that no longer exists.
-pub(crate) fn of_removed_units(view: &View, candidate: &Candidate) -> Vec<DroppedCommit> {
-    let origins = candidate.wanted.iter().filter_map(|desired| view.origin(desired.object.key()));
-    let owners = BTreeSet::from_iter(origins.map(|origin| origin.source.as_str()));
-    let is_removed = |unit: &&str| {
-        view.object(&Key::of::<GitSource>("", unit)).is_some_and(Object::is_terminating)
-    };
-    owners
-        .into_iter()
-        .filter(is_removed)
-        .flat_map(|unit| unpushed::all_dropped(view, unit, &candidate.commit))
-        .collect()
-}
 
 /// The dropped commits that the status of a candidate lists, newest first.
 pub(crate) fn listed(view: &View, candidate: &Candidate, now: Timestamp) -> Vec<DroppedCommit> {

@@ -144,7 +144,6 @@ pub fn coordinate(
         return wait(candidate, ProblemReason::DependencyNotReady, message);
     }
     if candidate.problems.is_empty() {
-        candidate.dropped.extend(crate::dropped::of_removed_units(view, candidate));
         return defer_deletions(view, candidate, siblings);
     }
     if candidate.awaited.is_none()

@@ -1,12 +1,17 @@
 //! Deletes a unit whose directory was removed, once its objects cannot be moving to a sibling.
 
-use model::{Key, ObjectError};
+use std::collections::BTreeSet;
+
+use kinds::{DroppedCommit, GitSource};
+use model::{Key, Object, ObjectError};
 use state::{Command, Op, View};
 
 use crate::{
+    candidate::Candidate,
     deferred_deletion,
     siblings::Siblings,
     units::{keep, owned, pruned, release},
+    unpushed,
 };
 
 /// Maximum number of objects that one Raft log entry deletes: the longest key has 750 bytes, and an
@@ -59,4 +64,19 @@ pub fn next(
         }
     }
     Ok(None)
+}
+
+/// The unpushed commits of the removed units whose objects a candidate adopts. They changed a
+/// directory that no longer exists.
+pub fn dropped_commits(view: &View, candidate: &Candidate) -> Vec<DroppedCommit> {
+    let origins = candidate.wanted.iter().filter_map(|desired| view.origin(desired.object.key()));
+    let owners = BTreeSet::from_iter(origins.map(|origin| origin.source.as_str()));
+    let is_removed = |unit: &&str| {
+        view.object(&Key::of::<GitSource>("", unit)).is_some_and(Object::is_terminating)
+    };
+    owners
+        .into_iter()
+        .filter(is_removed)
+        .flat_map(|unit| unpushed::all_dropped(view, unit, &candidate.commit))
+        .collect()
 }

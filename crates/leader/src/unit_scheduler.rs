@@ -337,6 +337,7 @@ impl UnitScheduler {
             || self::unit(view, &name).is_some_and(|one| !one.spec.depends_on.is_empty());
         let siblings = if needs_siblings { self.siblings(view) } else { Siblings::default() };
         siblings::coordinate(view, candidate, settings, &siblings);
+        candidate.dropped.extend(delivery::unit_removal::dropped_commits(view, candidate));
         let unit = self.units.entry(name.clone()).or_default();
         unit.awaits_sibling = candidate.problems.first().is_some_and(siblings::may_solve);
         let is_recent =

@@ -243,3 +243,27 @@ fn rollout_undo_restores_a_value_among_many_comments() {
         "default/shop"
     );
 }
+
+#[test]
+fn chart_sees_the_definitions_of_a_dependency_only_if_it_is_enabled() {
+    let Some(cluster) = Cluster::up(1) else { return };
+    let chart = format!(
+        "{CHART}dependencies: [{{name: kinds, version: 1.0.0, condition: kinds.enabled}}]\n"
+    );
+    let test = r#"{apiVersion: v1, kind: ConfigMap, metadata: {name: seen}, data: {widgets: "{{ .Capabilities.APIVersions.Has "example.org/v1" }}"}}"#;
+    cluster
+        .install(&[
+            ("charts/shop/Chart.yaml", &chart),
+            ("charts/shop/charts/kinds/Chart.yaml", &CHART.replace("shop", "kinds")),
+            ("charts/shop/charts/kinds/crds/widget.yaml", crate::kubectl::applications::WIDGET_CRD),
+            (EXTRA, test),
+            ("app/kustomization.yaml", &format!("{KUSTOMIZATION}  includeCRDs: true\n")),
+            ("app/values.yaml", "kinds: {enabled: false}"),
+        ])
+        .unwrap();
+    assert_eq!(cluster.get("cm seen", ".data.widgets"), "false");
+
+    cluster.set_values("kinds: {enabled: true}").unwrap();
+
+    assert_eq!(cluster.get("cm seen", ".data.widgets"), "true");
+}

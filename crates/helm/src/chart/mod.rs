@@ -4,6 +4,7 @@
 //! Called by the session. Never here: the meaning of templates.
 
 mod archive;
+mod definitions;
 mod dependencies;
 mod schemas;
 mod version;
@@ -115,11 +116,6 @@ impl Chart {
     pub(crate) fn title(&self) -> String {
         let Metadata { name, version, .. } = self.metadata("");
         format!("{name} {version}")
-    }
-
-    /// Whether the chart or a dependency has files in `crds/`.
-    pub(crate) fn has_crds(&self) -> bool {
-        self.files.keys().any(|path| render::helm::is_in_crds(&format!("/{path}")))
     }
 
     /// The default values, with those of each dependency below its name.

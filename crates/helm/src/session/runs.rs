@@ -58,11 +58,33 @@ impl Confidential {
 }
 
 impl Rendering<'_, '_> {
-    /// Two runs with the same input, and between them one with placeholders, so that a field with
-    /// the time counts as random.
+    /// Helm fails if the server lacks a kind in the output, so it is given those in `crds/` at
+    /// once, as in an installation. That is corrected if the values disable their dependency.
     pub(super) fn run_helm(
         &self,
         prepared: &Prepared,
+        values: &ReleaseValues<'_>,
+        is_rotation: bool,
+        lookups: &mut BTreeMap<Key, u64>,
+    ) -> Result<Runs, RenderError> {
+        let includes_crds = self.release.options.include_crds == Some(true);
+        let mut kinds = if includes_crds { prepared.chart.defined_kinds() } else { Vec::new() };
+        kinds.retain(|kind| !self.session.capabilities.has(kind));
+        let runs = self.compare_runs(prepared, &kinds, values, is_rotation, lookups)?;
+        let assumed = kinds.len();
+        kinds.retain(|kind| runs.first.iter().any(|document| defines(document, kind)));
+        if kinds.len() == assumed {
+            return Ok(runs);
+        }
+        self.compare_runs(prepared, &kinds, values, is_rotation, lookups)
+    }
+
+    /// Two runs with the same input, and between them one with placeholders, so that a field with
+    /// the time counts as random.
+    fn compare_runs(
+        &self,
+        prepared: &Prepared,
+        kinds: &[String],
         values: &ReleaseValues<'_>,
         is_rotation: bool,
         lookups: &mut BTreeMap<Key, u64>,
@@ -71,10 +93,8 @@ impl Rendering<'_, '_> {
         let run = |runner: &mut Runner<'_>, mask| {
             self.run_once(runner, prepared, values, mask, is_rotation)
         };
-        let (mut runner, mut other) = (self.runner(prepared), self.runner(prepared));
-        // The first run of a chart with definitions finds out which kinds the others need.
-        let is_concurrent =
-            values::encrypted(self.release).next().is_none() && !prepared.chart.has_crds();
+        let (mut runner, mut other) = (self.runner(prepared, kinds), self.runner(prepared, kinds));
+        let is_concurrent = values::encrypted(self.release).next().is_none();
         let ((first, observed), concurrent) =
             in_parallel(|| run(&mut runner, mask), || is_concurrent.then(|| run(&mut other, mask)));
         let confidential = self.confidential(values, &observed);
@@ -116,10 +136,10 @@ impl Rendering<'_, '_> {
         Ok(Runs { first: all, second, masked, secrets: confidential.secrets, warnings })
     }
 
-    fn runner<'r>(&'r self, prepared: &'r Prepared) -> Runner<'r> {
+    fn runner<'r>(&'r self, prepared: &'r Prepared, kinds: &[String]) -> Runner<'r> {
         let session = &*self.session;
         let mut capabilities = session.capabilities.clone();
-        self.release.options.api_versions.iter().for_each(|api| capabilities.add(api));
+        self.release.options.api_versions.iter().chain(kinds).for_each(|api| capabilities.add(api));
         Runner {
             helm: &session.charts.helm,
             processes: session.charts.processes(session.mode),
@@ -185,4 +205,11 @@ impl Rendering<'_, '_> {
 
 fn denied_lookup(key: &Key) -> String {
     format!("lookup found nothing, because this source is not allowed to read {key}")
+}
+
+/// Whether an object is the definition of `GROUP/VERSION/KIND`.
+fn defines(document: &Document, kind: &str) -> bool {
+    let mut parts = kind.split('/');
+    parts.next() == Some(document.text("/spec/group"))
+        && parts.next_back() == Some(document.text("/spec/names/kind"))
 }
