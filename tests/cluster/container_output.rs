@@ -9,6 +9,8 @@ use crate::kubectl::notices::{Fake, SECRET, TOKEN};
 
 const PASSWORD: &str = "planted-7319-password";
 
+const MAP: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: db, namespace: shop}, data: {TOKEN: token}}";
+
 /// What the test program prints before the arguments that it does not know.
 const OUTPUT: &str = "what is [";
 
@@ -22,12 +24,13 @@ fn fail(w: &World, version: &str) -> String {
     let containers = [
         json!({ "name": "log", "args": ["$(PASSWORD)"] }),
         json!({ "name": "message", "args": ["$(PASSWORD)"], "terminationMessagePolicy": "FallbackToLogsOnError" }),
-        json!({ "name": "start", "command": ["/run $(PASSWORD)"] }),
+        json!({ "name": "start", "command": ["/run $(PASSWORD) $(TOKEN)"] }),
         json!({ "name": "probe", "readinessProbe": fails }),
     ];
     web["spec"]["template"]["spec"]["containers"] = Value::from_iter(containers.map(|own| {
         let mut container = template.clone();
-        container["envFrom"] = json!([{ "secretRef": { "name": "db" } }]);
+        container["envFrom"] =
+            json!([{ "secretRef": { "name": "db" } }, { "configMapRef": { "name": "db" } }]);
         container["ports"] = json!([]);
         container.as_object_mut().unwrap().extend(own.as_object().cloned().unwrap());
         container
@@ -80,8 +83,12 @@ fn output_stays_in_the_cluster_unless_it_is_published() {
         "apiVersion: v1\nkind: Secret\nmetadata: {name: db, namespace: shop}\nstringData:\n";
     fs::write(&plain, format!("{manifest}  PASSWORD: {PASSWORD}\n")).unwrap();
     let sealed = w.ok(1, &["seal", plain.to_str().unwrap(), "--dir", dir]);
-    let files =
-        [("ns.yaml", NAMESPACE), ("db.yaml", &sealed), ("web.yaml", &deployment("web", 1, "1"))];
+    let files = [
+        ("ns.yaml", NAMESPACE),
+        ("db.yaml", &sealed),
+        ("map.yaml", MAP),
+        ("web.yaml", &deployment("web", 1, "1")),
+    ];
     w.settled(1, &w.push(&files, "one"));
 
     let bad = fail(&w, "2");
@@ -90,7 +97,7 @@ fn output_stays_in_the_cluster_unless_it_is_published() {
         Some(published(&w, &receiver))
             .filter(|_| receiver.below("/hook/x").concat().contains("rolled back"))
     });
-    assert!(all.contains("exit code 101") && all.contains("/run (secret)"), "{all}");
+    assert!(all.contains("exit code 101") && all.contains("/run (secret) (secret)"), "{all}");
     assert!(!all.contains(PASSWORD) && !all.contains(OUTPUT), "{all}");
     let waited = w.mainstay(1, &["wait", &bad, "--dir", dir]);
     let shown = String::from_utf8([waited.stdout, waited.stderr].concat()).unwrap();

@@ -13,7 +13,9 @@ fn may_read_logs(view: &View, user: &User, namespace: &str) -> bool {
         namespace: namespace.to_owned(),
         ..ResourceInfo::default()
     };
-    authz::demand(view, user, "get", &logs).is_ok()
+    let route =
+        authz::Action { user, verb: "get", target: authz::Target::Path("/mainstay/v1/logs") };
+    authz::demand(view, user, "get", &logs).is_ok() || authz::may(view, &route)
 }
 
 /// Adds the output to crashes.

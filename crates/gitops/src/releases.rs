@@ -85,7 +85,7 @@ impl SourceSync {
         let put = |object| {
             Command::Write(vec![Op::Put { object, expect: Expect::Absent, part: Part::Main }])
         };
-        self.propose_each(missing.map(put).collect()).await?;
+        self.propose_each(missing.map(helm::record::restored).map(put).collect()).await?;
         self.reseal_releases().await
     }
 

@@ -49,6 +49,9 @@ const RECORD_LABEL: &str = "mainstay.io/helm-record";
 /// The label with the name of the release.
 const NAME_LABEL: &str = "mainstay.io/release-name";
 
+/// The annotation of a Secret that a rebuilt cluster has taken from the status branch.
+const RESTORED: &str = "mainstay.io/restored";
+
 /// What a release carries from one revision to the next.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -76,6 +79,31 @@ pub(crate) struct Revision {
     pub(crate) value_digests: Option<BTreeMap<String, u64>>,
     /// What this revision adds to the ledger.
     pub(crate) ledger: Ledger,
+}
+
+/// The keys of all records, by the label with the name of their release.
+pub(crate) struct RecordNames(BTreeMap<String, Vec<Key>>);
+
+impl RecordNames {
+    pub(crate) fn of(view: &View) -> Self {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for secret in view.of_kind(&GroupKind::of::<Secret>(), Some(RECORD_NAMESPACE)) {
+            let labels = secret.meta().labels.as_ref().filter(|_| !secret.key().name.contains('.'));
+            if let Some(name) = labels.and_then(|labels| labels.get(NAME_LABEL)) {
+                all.entry(name.clone()).or_default().push(secret.key().clone());
+            }
+        }
+        Self(all)
+    }
+}
+
+impl Ledger {
+    /// Adds what the release has had in another source since.
+    pub(crate) fn inherit(&mut self, other: Self) {
+        self.values.absorb(other.values);
+        self.pins.extend(other.pins);
+        self.rotations = other.rotations;
+    }
 }
 
 /// The record of one release, which may not exist yet.
@@ -116,20 +144,22 @@ impl<'a> Record<'a> {
         self.view.object(&self.key).is_some()
     }
 
-    /// The records that other sources have of the same release, the latest first.
-    pub(crate) fn of_other_sources(&self) -> Vec<Self> {
+    /// The records that other sources have of the same release.
+    pub(crate) fn of_other_sources(&self, names: &RecordNames) -> Vec<Self> {
         let name = label_value(self.index.release.split_once('/').unwrap_or_default().1);
-        let is_named = |secret: &&Object| {
-            secret.meta().labels.as_ref().and_then(|labels| labels.get(NAME_LABEL)) == Some(&name)
-        };
-        let mut all = Vec::from_iter(
-            self.view.of_kind(&self.key.kind, Some(RECORD_NAMESPACE)).filter(is_named),
-        );
-        all.sort_by_key(|secret| std::cmp::Reverse(secret.revision()));
-        let records = all.into_iter().filter_map(|secret| self.at(secret.key()));
-        records
-            .filter(|other| other.key != self.key && other.index.release == self.index.release)
+        let others = names.0.get(&name).into_iter().flatten().filter(|key| **key != self.key);
+        others
+            .filter_map(|key| self.at(key))
+            .filter(|other| other.index.release == self.index.release)
             .collect()
+    }
+
+    /// When its latest output was stored. The index is also written for other reasons, and the
+    /// order of restored records is unknown.
+    pub(crate) fn rendered_at(&self) -> Option<model::Revision> {
+        let parts = self.index.revisions.iter().flat_map(|entry| self.parts(entry));
+        let parts = parts.filter_map(|key| self.view.object(&key));
+        parts.filter(|part| part.annotation(RESTORED).is_none()).map(Object::revision).max()
     }
 
     fn at(&self, key: &Key) -> Option<Self> {
@@ -222,13 +252,16 @@ impl<'a> Record<'a> {
         }
         let added = self.decode::<Additions>(&self.name_of(&rendered.revision), &rendered.stored);
         let added = added.ok_or("the release was rendered for a preview")?.ledger;
-        let predecessor = rendered.predecessor.as_ref().filter(|_| !self.exists());
-        let predecessor = predecessor.and_then(|key| self.at(key));
-        let mut ledger = predecessor.as_ref().unwrap_or(self).ledger()?;
-        if let Some(predecessor) = &predecessor {
-            index.finished_hooks.extend(predecessor.index.finished_hooks.iter().cloned());
-            ledger.key.clear();
+        let [donor, predecessor] =
+            [&rendered.donor, &rendered.predecessor].map(|key| self.at(key.as_ref()?));
+        let mut ledger = self.ledger()?;
+        if let Some(donor) = donor.filter(|_| !self.has(&rendered.revision)) {
+            ledger.inherit(donor.ledger()?);
+            index.finished_hooks.extend(donor.index.finished_hooks);
+            // The earlier outputs have values that the release has replaced since.
+            index.revisions.clear();
         }
+        let predecessor = predecessor.filter(|_| !self.has(&rendered.revision));
         index.certificates = Some(added.values.certificates());
         ledger.values.absorb(added.values);
         ledger.pins.extend(added.pins);
@@ -382,6 +415,13 @@ impl<'a> Record<'a> {
             false => decompress(bytes),
         }
     }
+}
+
+/// A Secret from the status branch, as a rebuilt cluster stores it.
+pub fn restored(secret: Object) -> Object {
+    let mut value = secret.value();
+    value["metadata"]["annotations"] = json!({ RESTORED: "true" });
+    Object::from_value(&value).ok().filter(kinds::helm::is_record).unwrap_or(secret)
 }
 
 /// The ID of a new revision.

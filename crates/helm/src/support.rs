@@ -1,10 +1,17 @@
 //! Digests, patterns, temporary directories, and asynchronous work for callers that block.
 
-use std::{fs::Permissions, io, os::unix::fs::PermissionsExt, thread};
+use std::{
+    env, fs, fs::Permissions, io, os::unix::fs::PermissionsExt, sync::Once, thread, time::Duration,
+};
 
 use regex::Regex;
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
+
+const DIRECTORY_PREFIX: &str = "mainstay-helm-";
+
+/// The age at which no process uses a temporary directory any more.
+const DIRECTORY_AGE_MAX: Duration = Duration::from_secs(3600);
 
 /// The SHA-256 of some bytes, in hexadecimal.
 pub(crate) fn digest(bytes: &[u8]) -> String {
@@ -13,10 +20,25 @@ pub(crate) fn digest(bytes: &[u8]) -> String {
 
 /// A temporary directory that other users cannot read.
 pub(crate) fn private_directory() -> io::Result<TempDir> {
+    static CLEANED: Once = Once::new();
+    CLEANED.call_once(remove_abandoned_directories);
     tempfile::Builder::new()
-        .prefix("mainstay-helm-")
+        .prefix(DIRECTORY_PREFIX)
         .permissions(Permissions::from_mode(0o700))
         .tempdir()
+}
+
+/// Removes the temporary directories of processes that were stopped.
+pub(crate) fn remove_abandoned_directories() {
+    for entry in fs::read_dir(env::temp_dir()).into_iter().flatten().flatten() {
+        let age = || entry.metadata().and_then(|found| found.modified()).ok()?.elapsed().ok();
+        if entry.file_name().to_string_lossy().starts_with(DIRECTORY_PREFIX)
+            && age() > Some(DIRECTORY_AGE_MAX)
+        {
+            // It may belong to another user.
+            fs::remove_dir_all(entry.path()).unwrap_or_default();
+        }
+    }
 }
 
 /// Compiles a pattern from the source code.

@@ -129,12 +129,13 @@ impl<'r> ReleaseValues<'r> {
         all.map(|(at, ciphertext)| text_of(&Mask::Preview.value(&at, ciphertext))).collect()
     }
 
-    /// The strings that Helm gets, of which those that are named like a password come first.
+    /// The strings that Helm gets, of which those that differ from their defaults come first, and
+    /// among them those that are named like a password.
     pub(crate) fn strings(&self, defaults: &Value, mask: Option<Mask>) -> Vec<String> {
         let own = self.for_helm(&json!({}), mask);
         let named = leaves(defaults).into_iter().filter(|(at, _)| is_credential(at));
         let mut all = Vec::from_iter(leaves(&own).into_iter().chain(named));
-        all.sort_by_key(|(at, _)| !is_credential(at));
+        all.sort_by_key(|(at, value)| (defaults.pointer(at) == Some(value), !is_credential(at)));
         all.into_iter().filter_map(|(_, value)| Some(value.as_str()?.to_owned())).collect()
     }
 
@@ -142,7 +143,7 @@ impl<'r> ReleaseValues<'r> {
     pub(crate) fn digests(&self) -> BTreeMap<String, u64> {
         let layers = self.release.defaults.iter().chain(&self.release.values);
         let all = layers.flat_map(|layer| leaves(&layer.value));
-        all.filter(|(at, _)| !at.starts_with("/sops/") && !at.starts_with("/mainstay.io~1"))
+        all.filter(|(at, _)| !at.starts_with("/sops/"))
             .map(|(at, value)| (at, model::fnv1a(value.to_string().as_bytes())))
             .collect()
     }
@@ -160,11 +161,18 @@ impl<'r> ReleaseValues<'r> {
     }
 }
 
-/// Whether the value at a JSON pointer is named like a password.
+/// Whether the value at a JSON pointer is named like a password, is among the users of an
+/// authentication, or rotates one.
 pub(crate) fn is_credential(pointer: &str) -> bool {
     let name = pointer.rsplit('/').next().unwrap_or_default().to_lowercase();
     let is_reference = name.contains("existing") || name.ends_with("name");
-    !is_reference && ["pass", "secret", "token", "salt"].iter().any(|word| name.contains(word))
+    let is_login =
+        pointer.to_lowercase().contains("auth") && pointer.to_lowercase().contains("user");
+    let is_rotation = pointer.starts_with("/mainstay.io~1rotate/");
+    is_login
+        || is_rotation
+        || !is_reference
+            && ["pass", "secret", "token", "salt"].iter().any(|word| name.contains(word))
 }
 
 /// The encrypted files of a release.

@@ -126,3 +126,47 @@ fn releases_share_an_identical_definition() {
         "default/a"
     );
 }
+
+#[test]
+fn release_that_is_handed_back_has_the_values_of_its_last_owner() {
+    let Some(cluster) = Cluster::up(1) else { return };
+    let main = |more: &str| format!("resources: [cluster.yaml, source.yaml{more}]\n");
+    let giving = |to: &str| {
+        format!("{KUSTOMIZATION}commonAnnotations: {{mainstay.io/hand-over-to: {to}}}\n")
+    };
+    let owner = || cluster.get("secret db", r".metadata.annotations.mainstay\.io/source");
+    let rotated = "mainstay.io/rotate: {db/password: 2}\n";
+    cluster
+        .install(&[(EXTRA, GENERATED), ("kustomization.yaml", &main(", app")), ("source.yaml", "")])
+        .unwrap();
+    let first = cluster.secret("db", "password");
+    cluster
+        .push(&[
+            ("app/kustomization.yaml", &giving("team")),
+            ("team/kustomization.yaml", KUSTOMIZATION),
+            ("team/values.yaml", rotated),
+        ])
+        .unwrap();
+    cluster.declare_source("team", "intervalSeconds: 1");
+    let second = cluster.secret("db", "password");
+    assert!(owner().starts_with("team:") && second != first);
+    cluster
+        .push(&[("kustomization.yaml", &main("")), ("team/kustomization.yaml", &giving("main"))])
+        .unwrap();
+    cluster.world.until("it is offered", || {
+        cluster.get("secret db", ".metadata.annotations").contains(r#"to":"main"#)
+    });
+
+    cluster
+        .push(&[
+            ("kustomization.yaml", &main(", app")),
+            ("app/kustomization.yaml", KUSTOMIZATION),
+            ("app/values.yaml", rotated),
+        ])
+        .unwrap();
+
+    assert!(!owner().starts_with("team:"));
+    assert_eq!(cluster.secret("db", "password"), second);
+    cluster.set_values("greeting: back\n").unwrap();
+    assert_eq!(cluster.secret("db", "password"), first);
+}

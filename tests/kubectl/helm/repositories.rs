@@ -183,6 +183,23 @@ fn chart_comes_from_a_registry_with_a_private_ca() {
     select("2.0.0").unwrap();
     assert_eq!(cluster.version(), "2.0.0");
 
+    // An index may name the chart in that registry.
+    let (_server, index_url) = serve(&cluster);
+    let entry =
+        format!("{{apiVersion: v2, name: shop, version: 1.0.0, urls: ['{url}/shop:1.0.0']}}");
+    write(
+        &cluster.dir(),
+        &[("public/index.yaml", &format!("apiVersion: v1\nentries:\n  shop: [{entry}]\n"))],
+    );
+    let of_index = cluster.seal(&format!(
+        "apiVersion: v1\nkind: Secret\nmetadata: {{name: index, namespace: free}}\ntype: mainstay.io/helm-repository\n\
+         stringData:\n  url: {index_url}\n  username: ada\n  password: hunter2\n"
+    ));
+    cluster
+        .push(&[("index.yaml", &of_index), ("app/kustomization.yaml", &release(&index_url, "1.x"))])
+        .unwrap();
+    assert_eq!(cluster.version(), "1.0.0");
+
     // Without the Secret, `vet` asks the credential helper of its host.
     let helper = r#"#!/bin/sh
 echo '{"Username": "ada", "Secret": "hunter2"}'"#;

@@ -155,5 +155,5 @@ fn rebuild_skips_a_dead_webhook_only_for_the_commit_that_a_source_had_applied() 
     rebuilt.world.until("the new commit waits", || {
         rebuilt.get("gitsource team", ".status.conditions").contains("WaitingForWebhook")
     });
-    assert!(!has(&rebuilt));
+    assert!(rebuilt.kubectl("get secret unreviewed -n team").unwrap_err().contains("NotFound"));
 }

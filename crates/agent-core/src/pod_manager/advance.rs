@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc, time::Duration};
 
-use k8s_openapi::api::core::v1::{ContainerStatus, PodStatus, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, ContainerStatus, PodStatus, Secret};
 use kinds::container_output::{CANNOT_RUN, CRASHED};
 use kinds::rejected_at;
 use model::{
@@ -142,7 +142,7 @@ impl Pods {
         }
         let mut new = status(want, &self.observe(pod), now);
         let redact = |text: &str| self.redact(&want.key.namespace, text);
-        redact_start_errors(&mut new, redact);
+        redact_start_errors(&mut new, |text| self.redact_start_error(&want.key.namespace, text));
         let mut events = vec![];
         let lists = |s: &PodStatus| {
             let (init, app) = (s.init_container_statuses.clone(), s.container_statuses.clone());
@@ -491,6 +491,15 @@ impl Pods {
         let values = secrets.filter_map(|secret| secret.view::<Secret>()?.data.as_ref()).flatten();
         let values = values.filter_map(|(_, value)| String::from_utf8(value.0.clone()).ok());
         kinds::container_output::redact(text, &Vec::from_iter(values))
+    }
+
+    /// As [`redact`](Self::redact), also without the values of ConfigMaps, which may be sealed in
+    /// Git. An error of the runtime is reported there.
+    pub(super) fn redact_start_error(&self, namespace: &str, text: &str) -> String {
+        let maps = self.objects.of_kind::<ConfigMap>(Some(namespace));
+        let values = maps.filter_map(|map| map.view::<ConfigMap>()?.data.as_ref()).flatten();
+        let values = Vec::from_iter(values.map(|(_, value)| value.clone()));
+        kinds::container_output::redact(&self.redact(namespace, text), &values)
     }
 
     /// As [`redact`](Self::redact), for the namespace of a pod.

@@ -428,9 +428,10 @@ impl Pods {
     ) {
         // These errors quote the command and the environment of a container.
         let redacted = match (step, &result) {
-            (Step::CreateContainer { .. } | Step::StartContainer { .. }, Err(error)) => {
-                Some(self.redact_for(uid, &error.to_string()))
-            }
+            (Step::CreateContainer { .. } | Step::StartContainer { .. }, Err(error)) => self
+                .pods
+                .get(uid)
+                .map(|pod| self.redact_start_error(&pod.key.namespace, &error.to_string())),
             _ => None,
         };
         let Some(pod) = self.pods.get_mut(uid) else { return };
@@ -589,7 +590,11 @@ impl Pods {
             Outcome::Warning(why) => ("ProbeWarning", "warning", why),
             Outcome::Success | Outcome::Unknown => return,
         };
-        let mut text = format!("{} probe {result}: {}", kind.as_str(), self.redact_for(uid, why));
+        let why = match probe.action {
+            crate::pod::probe::Action::Exec(_) => kinds::container_output::marked_as_output(why),
+            _ => why.clone(),
+        };
+        let mut text = format!("{} probe {result}: {}", kind.as_str(), self.redact_for(uid, &why));
         text.truncate(text.floor_char_boundary(EVENT_BYTES_MAX));
         self.record_event(uid, true, reason, text, now, out);
     }

@@ -70,8 +70,7 @@ impl RemoteBases {
     /// The bases of a source, pinned to the commits that State has recorded for them.
     pub(crate) fn of(kept: git::Bases, view: &View, source: &str) -> Self {
         let mut commits: Vec<&Commit> =
-            view.list::<Commit>(None).map(|(_, commit)| commit).collect();
-        commits.retain(|commit| commit.spec.source == source);
+            view.commits_of(source).map(|(.., commit)| commit).collect();
         commits.sort_by_key(|commit| commit.spec.committed_at);
         let bases = commits.into_iter().flat_map(|commit| &commit.spec.bases);
         let pinned = bases.filter_map(|(base, id)| Some((base.clone(), CommitId::parse(id)?)));

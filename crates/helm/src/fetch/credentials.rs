@@ -43,11 +43,6 @@ impl Credentials {
         })
     }
 
-    /// Whether the credentials are for an OCI registry.
-    pub(super) fn is_for_registry(&self) -> bool {
-        self.url.starts_with("oci://")
-    }
-
     /// Whether a URL is on the host that the credentials are for.
     pub(super) fn is_for_host(&self, url: &Url) -> bool {
         Url::parse(&self.url).is_ok_and(|own| own.host_str() == url.host_str())

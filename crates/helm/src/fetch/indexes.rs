@@ -3,6 +3,8 @@
 
 use std::{
     collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -10,6 +12,9 @@ use std::{
 use tempfile::TempDir;
 
 use crate::failure::Failure;
+
+/// The name under which Helm knows each repository.
+pub(super) const REPOSITORY: &str = "the";
 
 /// The time for which an index is kept on disk, unless it is in use.
 const KEPT_TIME_MAX: Duration = Duration::from_secs(600);
@@ -19,6 +24,23 @@ pub(super) struct Index {
     pub(super) directory: TempDir,
     /// When its download ended.
     pub(super) downloaded: Instant,
+}
+
+impl Index {
+    /// The file in which Helm has stored the index.
+    pub(super) fn file(directory: &Path) -> PathBuf {
+        directory.join(format!("{REPOSITORY}-index.yaml"))
+    }
+
+    /// The URLs in the lists of the index that begin with a scheme, such as `oci://`.
+    pub(super) fn urls(&self, scheme: &str) -> Vec<String> {
+        let text = fs::read_to_string(Self::file(self.directory.path())).unwrap_or_default();
+        let is_item =
+            |before: &str| before.trim_end_matches([' ', '"', '\'']).ends_with(['-', '[']);
+        let starts = text.match_indices(scheme).filter(|(at, _)| is_item(&text[..*at]));
+        let is_end = |one: char| one.is_whitespace() || "\"',]".contains(one);
+        starts.filter_map(|(at, _)| text[at..].split(is_end).next().map(str::to_owned)).collect()
+    }
 }
 
 type Entry = Arc<Mutex<Option<Arc<Index>>>>;

@@ -65,8 +65,13 @@ impl Downloads<'_, '_> {
         let RemoteChart { repository, name, version } = chart;
         let url = credentials::repository_url(repository)?;
         self.pinned(format!("{repository} {name} {version}"), |client, pin| {
-            let version = pin.map_or(version, |pin| &pin.version);
-            client.pull(&url, name, version, pin.and_then(|pin| pin.manifest.as_deref()))
+            let Some(pin) = pin else { return client.pull(&url, name, version, None) };
+            client.pull(&url, name, &pin.version, pin.manifest.as_deref()).or_else(|failure| {
+                // An index may list an archive under another version than its Chart.yaml has.
+                let again =
+                    (pin.version != *version).then(|| client.pull(&url, name, version, None).ok());
+                again.flatten().filter(|found| digest(&found.bytes) == pin.digest).ok_or(failure)
+            })
         })
     }
 

@@ -1,12 +1,16 @@
 //! The HTTP proxy through which one run of Helm downloads. Helm has no option that requires TLS of
 //! every URL in an index or a redirect, or that limits the size of a response.
 
-use std::{cell::RefCell, io};
+use std::{
+    cell::{Cell, RefCell},
+    io,
+    time::{Duration, Instant},
+};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use pki::{ProxySettings, reach, tunnel};
 use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy},
+    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, copy},
     net::{TcpListener, TcpStream},
     time::timeout,
 };
@@ -16,6 +20,9 @@ use super::client::{CONNECT_TIME_MAX, DOWNLOAD_BYTES_MAX};
 
 /// Maximum size of the head of a request.
 const HEAD_BYTES_MAX: u64 = 64 << 10;
+
+/// The time after which a connection without data from its server is closed.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Why the proxy has ended a connection.
 #[derive(Debug)]
@@ -32,6 +39,10 @@ pub(super) struct DownloadProxy {
     listener: TcpListener,
     pub(super) port: u16,
     allows_plain_http: bool,
+    /// When any server last sent data.
+    received_at: Cell<Instant>,
+    /// Whether the download has stalled. Helm's retries are then refused.
+    has_stalled: Cell<bool>,
     /// The latest refusal, which explains an error better than Helm can.
     pub(super) refusal: RefCell<Option<Refusal>>,
 }
@@ -40,7 +51,14 @@ impl DownloadProxy {
     pub(super) async fn bind(allows_plain_http: bool) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let port = listener.local_addr()?.port();
-        Ok(Self { listener, port, allows_plain_http, refusal: RefCell::default() })
+        Ok(Self {
+            listener,
+            port,
+            allows_plain_http,
+            received_at: Cell::new(Instant::now()),
+            has_stalled: Cell::new(false),
+            refusal: RefCell::default(),
+        })
     }
 
     /// Forwards requests until the listener fails.
@@ -74,13 +92,35 @@ impl DownloadProxy {
         }
         let ((mut from_helm, mut to_helm), (from_server, mut to_server)) =
             (tokio::io::split(helm), server.split());
-        let mut response = from_server.take(DOWNLOAD_BYTES_MAX);
         tokio::select! {
-            sent = copy(&mut from_helm, &mut to_server) => sent?,
-            received = copy(&mut response, &mut to_helm) => received?,
-        };
-        if response.limit() == 0 {
-            self.refusal.replace(Some(Refusal::TooLarge(request.address())));
+            sent = copy(&mut from_helm, &mut to_server) => sent.map(drop),
+            received = self.relay(request.address(), from_server, &mut to_helm) => received,
+        }
+    }
+
+    /// Copies what a server sends, within the limits of size and idle time.
+    async fn relay(
+        &self,
+        host: String,
+        server: impl AsyncRead + Unpin,
+        helm: &mut (impl AsyncWrite + Unpin),
+    ) -> io::Result<()> {
+        let (mut response, mut buffer) = (server.take(DOWNLOAD_BYTES_MAX), vec![0; 64 << 10]);
+        while let Ok(length) = timeout(IDLE_TIME_MAX, response.read(&mut buffer)).await {
+            let data = &buffer[..length?];
+            if data.is_empty() {
+                if response.limit() == 0 {
+                    self.refusal.replace(Some(Refusal::TooLarge(host)));
+                }
+                return Ok(());
+            }
+            self.received_at.set(Instant::now());
+            helm.write_all(data).await?;
+        }
+        // Helm keeps a connection open while it downloads on another.
+        if self.received_at.get().elapsed() >= IDLE_TIME_MAX {
+            self.has_stalled.set(true);
+            self.refusal.replace(Some(stalled(host)));
         }
         Ok(())
     }
@@ -88,6 +128,9 @@ impl DownloadProxy {
     /// The connection for a request, and the head to send on it unless it is a tunnel.
     async fn open(&self, request: &ProxyRequest) -> Result<(TcpStream, Option<String>), Refusal> {
         let (url, address) = (&request.url, request.address());
+        if self.has_stalled.get() {
+            return Err(stalled(address));
+        }
         let is_tunnel = url.scheme() == "https";
         if !is_tunnel && !self.allows_plain_http {
             return Err(Refusal::Unencrypted(url.origin().ascii_serialization()));
@@ -109,6 +152,10 @@ impl DownloadProxy {
         let stream = stream.map_err(|error| unreachable(error.to_string()))?;
         Ok((stream, (!is_tunnel).then(|| request.head(next.as_ref()))))
     }
+}
+
+fn stalled(host: String) -> Refusal {
+    Refusal::Unreachable { host, why: format!("no response within {IDLE_TIME_MAX:?}") }
 }
 
 /// The head of a request to a proxy. The URL of a tunnel begins with `https`.

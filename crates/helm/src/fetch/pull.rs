@@ -17,7 +17,7 @@ use super::{
     client::{DOWNLOAD_BYTES_MAX, DOWNLOAD_TIME_MAX},
     credentials::encoded,
     host_logins,
-    indexes::Index,
+    indexes::{Index, REPOSITORY},
     proxy::{DownloadProxy, Refusal},
     pull_errors::{self, PullError},
 };
@@ -30,9 +30,6 @@ use crate::{
     },
     support::{digest, on_new_thread, private_directory},
 };
-
-/// The name under which Helm knows the repository.
-const REPOSITORY: &str = "the";
 
 /// How long before the rendering of a commit an index may have been downloaded, such as for another
 /// unit of the same commit.
@@ -51,11 +48,14 @@ const LIMITS: Limits = Limits {
 const RESOLVER_FILES: [&str; 3] = ["/etc/hosts", "/etc/nsswitch.conf", "/etc/resolv.conf"];
 
 /// A chart repository, or a chart in a registry, with its credentials.
+#[derive(Clone)]
 struct Remote {
     url: Url,
     credentials: Credentials,
     /// Helm's list of repositories and its configuration of registries, in one document.
     configuration: String,
+    /// Whether Helm may send requests without TLS.
+    allows_plain_http: bool,
     /// Why a login of this host may be missing.
     login_fault: Option<String>,
 }
@@ -70,6 +70,16 @@ impl Remote {
 
     fn origin(&self) -> String {
         format!("{}://{}", self.url.scheme(), self.url.authority())
+    }
+
+    /// The certificates of the private CA and of the host's, since a private registry may keep its
+    /// content in public storage.
+    fn authorities(&self) -> std::io::Result<Vec<u8>> {
+        let all = pki::system_bundles()
+            .into_iter()
+            .map(fs::read)
+            .chain(self.credentials.ca.clone().map(Ok));
+        Ok(all.collect::<Result<Vec<_>, _>>()?.join(&b'\n'))
     }
 
     /// Helm never uses a proxy for this machine.
@@ -119,16 +129,12 @@ impl Client<'_> {
         name: &str,
         version: &str,
     ) -> Result<Download, Failure> {
-        let (indexes, created) = (self.indexes, self.created);
-        let (key, reference) =
-            (digest(remote.configuration.as_bytes()), format!("{REPOSITORY}/{name}"));
+        let (indexes, created, key) =
+            (self.indexes, self.created, digest(remote.configuration.as_bytes()));
         let mut attempt = |age_max: Duration| {
             let is_recent = |index: &Index| index.downloaded + age_max >= created;
             let index = indexes.get(&key, is_recent, || self.download_index(remote))?;
-            Ok::<_, Failure>((
-                self.download(remote, &reference, version, Some(&index)),
-                index.downloaded,
-            ))
+            Ok::<_, Failure>((self.pull_listed(remote, &index, name, version), index.downloaded))
         };
         match attempt(INDEX_AGE_MAX)? {
             // The chart may have been published since.
@@ -139,10 +145,66 @@ impl Client<'_> {
         }
     }
 
+    fn pull_listed(
+        &mut self,
+        remote: &Remote,
+        index: &Index,
+        name: &str,
+        version: &str,
+    ) -> Result<Download, Failure> {
+        // A password would follow a redirect to the same host without TLS.
+        let may_lack_tls = self.network == Network::Any && remote.credentials.login.is_none();
+        let allows_plain_http =
+            remote.allows_plain_http || may_lack_tls && !index.urls("http://").is_empty();
+        let (remote, reference) =
+            (&Remote { allows_plain_http, ..remote.clone() }, format!("{REPOSITORY}/{name}"));
+        let failure = match self.download(remote, &reference, version, Some(index)) {
+            Ok(download) => return Ok(download),
+            Err(failure) => failure,
+        };
+        // Helm uses no credentials for a registry that an index names.
+        let Some((registry, version)) = self.find_in_registry(remote, index, name, version) else {
+            return Err(failure);
+        };
+        Ok(Download { manifest: None, ..self.pull(&registry, name, &version, None)? })
+    }
+
+    /// The registry and the version, if the index has the selected version of a chart in one.
+    fn find_in_registry(
+        &mut self,
+        remote: &Remote,
+        index: &Index,
+        name: &str,
+        range: &str,
+    ) -> Option<(Url, String)> {
+        let (urls, reference) = (index.urls("oci://"), format!("{REPOSITORY}/{name}"));
+        urls.first()?;
+        let (directory, range) = (private_directory().ok()?, format!("--version={range}"));
+        let arguments = ["search", "repo", "--output=json", &range, "--", &reference];
+        let output = self.run(remote, &arguments, directory.path(), index.directory.path()).ok()?;
+        let found: Vec<Value> = serde_json::from_str(&output.printed).ok()?;
+        let version = found.iter().find(|one| one["name"] == *reference)?["version"].as_str()?;
+        let ends = [
+            format!("{name}:{version}"),
+            format!("{name}:{}", version.replace('+', "_")),
+            name.to_owned(),
+        ];
+        let registry = ends.iter().find_map(|end| {
+            urls.iter().find_map(|url| url.strip_suffix(end).filter(|rest| rest.ends_with('/')))
+        })?;
+        Some((Url::parse(registry).ok()?, version.to_owned()))
+    }
+
     fn remote(&self, url: Url) -> Result<Remote, Failure> {
         let credentials = Credentials::select(&self.credentials, &url);
-        let mut remote =
-            Remote { url, credentials, configuration: String::new(), login_fault: None };
+        let mut remote = Remote {
+            url,
+            credentials,
+            configuration: String::new(),
+            allows_plain_http: false,
+            login_fault: None,
+        };
+        remote.allows_plain_http = !remote.has_tls();
         self.check(&remote.origin(), remote.has_tls())?;
         let (url, mut login) = (&remote.url, remote.credentials.login.clone());
         if url.scheme() == "oci" && login.is_none() && self.has_host_logins {
@@ -159,13 +221,8 @@ impl Client<'_> {
         let (user, password) =
             login.as_ref().map_or(("", ""), |login| (&login.user, &login.password));
         let repository = json!({ "name": REPOSITORY, "url": url.as_str(), "username": user, "password": password });
-        // An index may name charts in registries.
-        let of_registries = self.credentials.iter().filter(|one| one.is_for_registry());
-        let logins = match url.scheme() {
-            "oci" => Vec::from_iter(&login),
-            _ => of_registries.filter_map(|one| one.login.as_ref()).collect(),
-        };
-        let auths = Map::from_iter(logins.into_iter().map(registry_entry));
+        let auths =
+            Map::from_iter(login.iter().filter(|_| url.scheme() == "oci").map(registry_entry));
         remote.configuration = json!({ "repositories": [repository], "auths": auths }).to_string();
         Ok(remote)
     }
@@ -174,7 +231,7 @@ impl Client<'_> {
         let (cache, directory) = (private_directory()?, private_directory()?);
         let output = self.run(remote, &["repo", "update"], directory.path(), cache.path())?;
         // Helm 3 succeeds even if it has downloaded nothing.
-        match cache.path().join(format!("{REPOSITORY}-index.yaml")).exists() {
+        match Index::file(cache.path()).exists() {
             true => Ok(cache),
             false => Err(self.explain(remote, &output)),
         }
@@ -220,7 +277,7 @@ impl Client<'_> {
         self.check(&remote.origin(), remote.has_tls())?;
         let (program, start) = (self.helm.locate()?, Instant::now());
         let authorities = directory.join("ca.crt");
-        fs::write(&authorities, self.authorities(remote)?)?;
+        fs::write(&authorities, remote.authorities()?)?;
         let variables = [
             ("HELM_REPOSITORY_CONFIG", "/dev/stdin".into()),
             ("HELM_REGISTRY_CONFIG", "/dev/stdin".into()),
@@ -231,7 +288,7 @@ impl Client<'_> {
         ];
         let (output, refusal) = on_new_thread(async || {
             let _permit = process::permit(self.processes, &self.cancellation).await?;
-            let proxy = DownloadProxy::bind(!remote.has_tls()).await?;
+            let proxy = DownloadProxy::bind(remote.allows_plain_http).await?;
             let readable = RESOLVER_FILES.map(Path::new).into();
             let invocation = Invocation {
                 arguments,
@@ -258,21 +315,11 @@ impl Client<'_> {
             .map_or(Ok(output), |refusal| Err(self.refused(remote, refusal)))
     }
 
-    /// The certificates of the host's CAs and of the private ones. A private registry may keep its
-    /// content in public storage, and an index may name charts in a private registry.
-    fn authorities(&self, remote: &Remote) -> std::io::Result<Vec<u8>> {
-        let is_index = remote.url.scheme() != "oci";
-        let others = self.credentials.iter().filter(|one| is_index && one.is_for_registry());
-        let private = others.chain([&remote.credentials]).filter_map(|one| one.ca.clone().map(Ok));
-        let all = pki::system_bundles().into_iter().map(fs::read).chain(private);
-        Ok(all.collect::<Result<Vec<_>, _>>()?.join(&b'\n'))
-    }
-
     /// The ports that Helm may connect to.
     fn ports(&self, remote: &Remote, proxy: u16) -> Option<Vec<u16>> {
         match (remote.is_loopback(), self.network) {
+            (_, Network::Any) => None,
             (false, _) => Some(vec![proxy]),
-            (true, Network::Any) => None,
             (true, _) => Some(vec![proxy, remote.url.port().unwrap_or(443)]),
         }
     }
@@ -324,6 +371,10 @@ impl Client<'_> {
             PullError::NotFound => Failure::Unavailable(format!(
                 "{named}: check the repository, the name and the version"
             )),
+            PullError::Loopback => format!(
+                "{origin} refers to a port of this server, which only the main source may use"
+            )
+            .into(),
             PullError::Other => Failure::Unavailable(named),
         }
     }

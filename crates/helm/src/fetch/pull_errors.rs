@@ -26,6 +26,8 @@ pub(super) enum PullError {
     TooLarge,
     /// The repository lacks the chart or the version, which may be published later.
     NotFound,
+    /// The sandbox has blocked a connection to this host.
+    Loopback,
     /// A later attempt may succeed.
     Other,
 }
@@ -33,7 +35,8 @@ pub(super) enum PullError {
 impl PullError {
     pub(super) fn of(message: &str) -> Self {
         let message = message.to_lowercase();
-        let phrases: [(Self, &[&str]); 7] = [
+        let phrases: [(Self, &[&str]); 8] = [
+            (Self::Loopback, &["connect: permission denied"]),
             (
                 Self::NotAnIndex,
                 &[
@@ -47,7 +50,15 @@ impl PullError {
             (Self::PlainHttp, &["http response to https client"]),
             (
                 Self::Denied,
-                &["unauthorized", "forbidden", "code 401", "code 403", "credential not found"],
+                &[
+                    "unauthorized",
+                    "forbidden",
+                    "code 401",
+                    "code 403",
+                    "credential not found",
+                    "no basic auth",
+                    "access denied",
+                ],
             ),
             (Self::InvalidVersion, &["improper constraint"]),
             (Self::TooLarge, &["file too large"]),
@@ -68,17 +79,17 @@ impl PullError {
     }
 }
 
-/// The error among what Helm has printed, in one line. The query of a URL is left out, since it may
-/// be a signature, and so is the advice to run Helm.
+/// The error among what Helm has printed, in one line. The user and the query of a URL are left
+/// out, since they may be confidential, and so is the advice to run Helm.
 pub(super) fn message(printed: &str, errors: &str) -> String {
     static NOISE: LazyLock<Regex> =
-        LazyLock::new(|| pattern(r#"\?[^\s"]+|\.? \(try 'helm[^)]*\)"#));
+        LazyLock::new(|| pattern(r#"\?[^\s"]+|(://)[^/\s]*@|\.? \(try 'helm[^)]*\)"#));
     // `helm repo update` prints the cause on a line of its own, and then a summary as its error.
     let cause = printed.lines().find_map(|line| line.strip_prefix('\t'));
     let error =
         cause.unwrap_or_else(|| errors.rsplit_once("Error: ").map_or(errors, |(_, error)| error));
     let line = Vec::from_iter(error.split_whitespace()).join(" ");
-    NOISE.replace_all(&line, "").chars().take(MESSAGE_CHARS_MAX).collect()
+    NOISE.replace_all(&line, "$1").chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
 #[cfg(test)]
@@ -87,7 +98,7 @@ mod tests {
 
     #[test]
     fn message_has_the_cause_and_no_signature() {
-        let printed = "Hang tight\n...Unable to get an update:\n\tfailed to fetch https://a/index.yaml?sig=x : 401 Unauthorized\n";
+        let printed = "Hang tight\n...Unable to get an update:\n\tfailed to fetch https://u:p@a/index.yaml?sig=x : 401 Unauthorized\n";
         let text = message(printed, "Error: failed to update the following repositories\n");
         assert_eq!(text, "failed to fetch https://a/index.yaml : 401 Unauthorized");
         assert_eq!(PullError::of(&text), PullError::Denied);

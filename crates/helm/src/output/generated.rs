@@ -1,9 +1,13 @@
 //! Keeps the passwords and certificates that a chart generates.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kinds::helm::ROTATE_VALUE;
+use regex::{Captures, Regex};
 use render::helm::Overlay;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +21,7 @@ use super::{
     pattern::{self, Comparison},
     secret_data,
 };
+use crate::support;
 
 /// Minimum length of a value that is searched for in other fields; shorter ones occur by chance.
 const SEARCHED_CHARS_MIN: usize = 8;
@@ -54,6 +59,17 @@ impl SecretValues {
             known.namespace = value.namespace;
             known.by_token.extend(value.by_token);
         }
+    }
+
+    /// Whether these values have all generated ones of others.
+    pub(crate) fn includes(&self, others: &Self) -> bool {
+        others.0.iter().filter(|(_, other)| other.is_generated).all(|(name, other)| {
+            let own = self.0.get(name).map(|own| &own.by_token);
+            other
+                .by_token
+                .iter()
+                .all(|(token, value)| own.and_then(|own| own.get(token)) == Some(value))
+        })
     }
 
     /// The namespaces of the Secrets, for a release in a namespace.
@@ -184,6 +200,10 @@ pub(crate) fn keep(first: &mut [Document], second: Vec<Document>, history: &Hist
     let passwords = runs.passwords(&others);
     for (slot, _) in hashes {
         runs.settle(slot, history.value(runs.first, slot), Some(&passwords));
+        let name = slot.split().1;
+        runs.kept.warnings.extend(passwords.is_exhausted().then(|| {
+            format!("{name} has too many hashes to check them all: if one of its passwords has changed, {}", how_to_rotate(name))
+        }));
     }
     slots.iter().for_each(|slot| runs.record(slot));
     let AlignedRuns { first, second, has_new_certificate, mut kept, .. } = runs;
@@ -316,8 +336,9 @@ fn replace(all: &mut [Document], volatile: &BTreeSet<Field>, key: &Field, new: &
     let old = key.text(all);
     all[key.document].set(&key.pointer, new);
     let texts = decoded(&old).filter(|old| old.len() >= SEARCHED_CHARS_MIN).zip(decoded(new));
-    let pairs =
-        Vec::from_iter(texts.into_iter().flat_map(|texts| [texts, (old.clone(), new.to_owned())]));
+    let pairs = Vec::from_iter(
+        texts.clone().into_iter().flat_map(|texts| [texts, (old.clone(), new.to_owned())]),
+    );
     let replaced = |text: &str| {
         let found = pairs.iter().filter(|(old, _)| text.contains(old));
         found.fold(None, |done: Option<String>, (old, new)| {
@@ -327,14 +348,36 @@ fn replace(all: &mut [Document], volatile: &BTreeSet<Field>, key: &Field, new: &
     let mut copies = Vec::new();
     for field in volatile.iter().filter(|field| *field != key) {
         let text = field.text(all);
-        let in_base64 =
-            decoded(&text).and_then(|inner| replaced(&inner)).map(|t| STANDARD.encode(t));
+        let document = &all[field.document];
+        let in_data = |inner: String| {
+            let literal = replaced(&inner);
+            let derived = texts.as_ref().filter(|_| document.is_secret());
+            derived
+                .and_then(|(old, new)| with_derived(literal.as_ref().unwrap_or(&inner), old, new))
+                .or(literal)
+        };
+        let in_base64 = decoded(&text).and_then(in_data).map(|t| STANDARD.encode(t));
         if let Some(text) = in_base64.or_else(|| replaced(&text)) {
             all[field.document].set(&field.pointer, text);
             copies.push(field.clone());
         }
     }
     copies
+}
+
+/// Replaces the SHA-256 of a password, as in a Redis ACL, and the password within base64, as in
+/// `Authorization: Basic`. `None` if the text has neither.
+fn with_derived(text: &str, old: &str, new: &str) -> Option<String> {
+    static BASE64: LazyLock<Regex> = LazyLock::new(|| support::pattern("[A-Za-z0-9+/]{12,}={0,2}"));
+    let [old_digest, new_digest] = [old, new].map(|password| support::digest(password.as_bytes()));
+    let mut is_found = text.contains(&old_digest);
+    let text = text.replace(&old_digest, &new_digest);
+    let text = BASE64.replace_all(&text, |word: &Captures<'_>| {
+        let inner = decoded(&word[0]).filter(|inner| inner.contains(old));
+        is_found |= inner.is_some();
+        inner.map_or_else(|| word[0].to_owned(), |inner| STANDARD.encode(inner.replace(old, new)))
+    });
+    is_found.then(|| text.into_owned())
 }
 
 /// Keeps checksums while the release's configuration is unchanged, and CA bundles while its

@@ -8,7 +8,7 @@ use regex::Regex;
 use crate::support::pattern;
 
 /// Maximum number of hashes that are computed for one release; each takes about 60 ms.
-const COMPUTATIONS_MAX: usize = 100;
+const COMPUTATIONS_MAX: usize = 200;
 
 /// The hashes with Helm's cost. A higher one could take minutes.
 static HASH: LazyLock<Regex> = LazyLock::new(|| pattern(r"\$2[aby]\$10\$[./A-Za-z0-9]{53}"));
@@ -27,6 +27,8 @@ pub(super) struct Password {
 /// Finds the passwords of hashes by trying the likely ones.
 pub(super) struct Passwords {
     all: Vec<Password>,
+    /// The index of the password that was found last. The next one usually follows it.
+    position: Cell<usize>,
     computations: Cell<usize>,
 }
 
@@ -41,7 +43,7 @@ impl Passwords {
         all.retain(|one| {
             (1..=72).contains(&one.printed.len()) && known.insert(one.printed.clone())
         });
-        Self { all, computations: Cell::new(0) }
+        Self { all, position: Cell::new(0), computations: Cell::new(0) }
     }
 
     /// Whether a hash that has no earlier value can be of a password that is not deployed.
@@ -68,12 +70,22 @@ impl Passwords {
         }
     }
 
+    /// Whether a search has ended at the limit.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.computations.get() > COMPUTATIONS_MAX
+    }
+
     fn find(&self, first: &str, second: &str) -> Option<&Password> {
         (first != second).then_some(())?;
-        let is_affordable = |_: &&Password| {
+        let is_affordable = |_: &(usize, &Password)| {
             self.computations.replace(self.computations.get() + 1) < COMPUTATIONS_MAX
         };
-        self.all.iter().take_while(is_affordable).find(|one| is_hash_of(&one.printed, first))
+        let all =
+            self.all.iter().enumerate().cycle().skip(self.position.get()).take(self.all.len());
+        let (position, found) =
+            all.take_while(is_affordable).find(|(_, one)| is_hash_of(&one.printed, first))?;
+        self.position.set(position);
+        Some(found)
     }
 }
 

@@ -1,6 +1,12 @@
 //! A value that is partly random, such as a URL with a password: what two runs have in common is
 //! fixed, and the rest is random. Its random parts are kept, and its fixed parts follow the chart.
 
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use crate::support::pattern;
+
 /// What becomes of a kept value.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Comparison {
@@ -28,6 +34,9 @@ pub(super) fn compare(first: &str, second: &str, kept: &str) -> Comparison {
             _ => Comparison::Unresolved,
         };
     }
+    if let Some(comparison) = compare_urls(first, second, kept) {
+        return comparison;
+    }
     let Some(parts) = parts(first, second) else {
         let mut common = first.lines().filter(|line| second.lines().any(|other| other == *line));
         return if common.all(|line| kept.contains(line)) {
@@ -39,12 +48,32 @@ pub(super) fn compare(first: &str, second: &str, kept: &str) -> Comparison {
     if matches!(parts[..], [Part::Random(_)]) || has_same_layout(&parts, kept) {
         return Comparison::Same;
     }
-    match refilled(&parts, kept) {
+    // Only their length tells where the random parts end.
+    let has_fixed_lengths = first.lines().map(str::len).eq(second.lines().map(str::len));
+    match refilled(&parts, kept).filter(|_| has_fixed_lengths) {
         Some(updated) => Comparison::Updated(updated),
         // An adopted password may have another length.
         None if has_fixed_parts(&parts, kept) => Comparison::Same,
         None => Comparison::Unresolved,
     }
+}
+
+/// Compares URLs of which only the password is random. It may have any length and characters.
+fn compare_urls(first: &str, second: &str, kept: &str) -> Option<Comparison> {
+    static URL: LazyLock<Regex> =
+        LazyLock::new(|| pattern(r"^([^\s/]+://[^\s:/@]*:)(\S+)(@[^\s@]+\n?)$"));
+    let [first, second, kept] =
+        [first, second, kept].map(|text| Some(URL.captures(text)?.extract::<3>().1));
+    let ([start, _, end], [other_start, _, other_end], [kept_start, password, kept_end]) =
+        (first?, second?, kept?);
+    // With several URLs in one text, the middle is more than a password.
+    let is_single = ![first?[1], password].iter().any(|middle| middle.contains("://"));
+    (is_single && (start, end) == (other_start, other_end)).then(|| {
+        match (start, end) == (kept_start, kept_end) {
+            true => Comparison::Same,
+            false => Comparison::Updated([start, password, end].concat()),
+        }
+    })
 }
 
 /// The lines outside PEM blocks.
@@ -168,17 +197,12 @@ fn refilled(parts: &[Part<'_>], kept: &str) -> Option<String> {
         };
         let (before, after) = (fixed_at(index.checked_sub(1)), fixed_at(Some(index + 1)));
         let mut places = places(kept, random, before.chars().next_back(), after.chars().next());
-        // Base64 may begin with the slash that ends `://`.
-        let marks =
-            &before[before.trim_end_matches(|one: char| one.is_ascii_punctuation()).len()..];
+        // The word before it on its line tells one password from another.
+        let line = before.rsplit('\n').next().unwrap_or_default();
+        let label = line.trim_end_matches(|one: char| !one.is_alphanumeric());
+        let label = &line[label.trim_end_matches(char::is_alphanumeric).len()..];
         places
-            .retain(|at| kept[..*at].ends_with(marks) && !is_fixed(&kept[*at..at + random.len()]));
-        if places.len() > 1 {
-            // The word before it tells one password from another.
-            let label = before.trim_end_matches(|one: char| !one.is_alphanumeric());
-            let label = &before[label.trim_end_matches(char::is_alphanumeric).len()..];
-            places.retain(|at| kept[..*at].ends_with(label));
-        }
+            .retain(|at| kept[..*at].ends_with(label) && !is_fixed(&kept[*at..at + random.len()]));
         let [at] = places[..] else { return None };
         (!taken.contains(&at)).then(|| taken.push(at))?;
         updated += &kept[at..at + random.len()];
@@ -193,7 +217,7 @@ fn places(text: &str, random: &str, left: Option<char>, right: Option<char>) -> 
     let is_alike = |one: char| match () {
         () if random.chars().all(char::is_alphanumeric) => one.is_alphanumeric(),
         () if random.chars().all(is_base64) => is_base64(one),
-        () => !one.is_whitespace(),
+        () => false,
     };
     let fits = |at: &usize| {
         text.get(*at..at + random.len()).is_some_and(|found| {
@@ -250,9 +274,18 @@ mod tests {
             ("pg://X@new", "pg://adopted@old"),
             ("a=X\nb=Y\n", "a=kept000a\n"),
             ("new=X\n", "a=kept000a\nb=kept000b\n"),
+            ("eve=X\n", "bob=kept000b\n"),
         ] {
             assert_eq!(check(template, kept), Unresolved, "{template}");
         }
+    }
+
+    #[test]
+    fn password_of_a_url_may_have_any_length() {
+        let comparison =
+            compare("redis://:a%40b%2F@new", "redis://:%3Cxy@new", "redis://:k%24ept@old");
+        assert_eq!(comparison, Updated("redis://:k%24ept@new".to_owned()));
+        assert_eq!(compare("key=a%40b%2F;new", "key=%3Cxy;new", "key=k%24e;old"), Unresolved);
     }
 
     #[test]

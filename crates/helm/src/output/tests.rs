@@ -147,3 +147,29 @@ fn dependence_is_found_by_comparison_and_not_by_coincidence() {
     let pointers = Vec::from_iter(found.iter().map(|field| field.pointer.as_str()));
     assert_eq!(pointers, ["/data/password", "/metadata/annotations/upper"]);
 }
+
+#[test]
+fn digest_and_base64_of_a_kept_password_are_those_of_the_kept_one() {
+    let mut release = Release::default();
+    release.upgrade("password: RANDOM", "");
+    let derived = |password: &str| {
+        let basic = STANDARD.encode(format!("ada:{password}"));
+        format!("#{} Basic {basic}", crate::support::digest(password.as_bytes()))
+    };
+    let [mut first, second] = ["second-01", "second-02"]
+        .map(|password| run(&format!("password: {password}, acl: '{}'", derived(password)), ""));
+    let history = History {
+        namespace: "shop",
+        overlay: &Default::default(),
+        known: &release.known,
+        rotations: &BTreeMap::new(),
+        deployed: &|_| None,
+        checksums: &BTreeSet::new(),
+        passwords: &[],
+        placeholders: &[],
+    };
+
+    keep(&mut first, second, &history);
+
+    assert_eq!(decoded(first[0].text("/data/acl")), Some(derived("random-001")));
+}

@@ -13,7 +13,7 @@ mod takeover;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -35,9 +35,9 @@ use crate::{
     Capabilities, Cluster, Credentials, Directories, Helm, Network, Store, chart,
     failure::Failure,
     fetch::{Client, Downloads, Indexes},
-    record::{Ledger, Record, Revision},
+    record::{Ledger, Record, RecordNames, Revision},
     run::CommitObjects,
-    support::digest,
+    support::{digest, remove_abandoned_directories},
     values,
 };
 
@@ -114,6 +114,7 @@ impl Charts {
     /// Removes old downloads that no revision refers to.
     pub fn prune(&self, cluster: Cluster<'_>) -> io::Result<()> {
         self.indexes.prune();
+        remove_abandoned_directories();
         let records = Record::all(cluster.view, cluster.keyring, cluster.source);
         let revisions = records.flat_map(|record| record.index.revisions);
         self.store.prune(&revisions.flat_map(|revision| revision.downloads).collect())
@@ -170,6 +171,7 @@ pub struct Session<'a> {
     commit: Option<Manifests>,
     /// What the releases looked up that Helm rejected, as in [`RenderedRelease::lookups`].
     failed_lookups: BTreeMap<String, BTreeMap<Key, u64>>,
+    record_names: OnceLock<RecordNames>,
     start: Instant,
 }
 
@@ -190,6 +192,7 @@ impl<'a> Session<'a> {
             client: charts.client(mode),
             commit: None,
             failed_lookups: BTreeMap::new(),
+            record_names: OnceLock::new(),
             start: Instant::now(),
         }
     }
@@ -219,16 +222,24 @@ impl<'a> Session<'a> {
     /// Whether an earlier output is still the answer to its release.
     pub fn is_current(&self, rendered: &RenderedRelease) -> bool {
         let record = self.record(&rendered.id);
-        let has_same_predecessor = || {
-            takeover::inheritance(self.cluster, &record)
-                .is_ok_and(|now| now.predecessor == rendered.predecessor)
+        let is_recorded = record.has(&rendered.revision);
+        let has_same_donor = |now: Inheritance| match is_recorded {
+            true => now.donor.is_none(),
+            false => {
+                (now.donor_key(), &now.predecessor)
+                    == (rendered.donor.as_ref(), &rendered.predecessor)
+            }
         };
         (self.mode == Mode::Preview || !rendered.stored.is_empty())
             && self.capabilities.agrees_with(&rendered.revision.capabilities)
             && record.accepts(rendered)
-            && (record.has(&rendered.revision)
-                || self.commit_objects(&rendered.id).agree_with(&rendered.lookups)
-                    && (record.exists() || has_same_predecessor()))
+            && (is_recorded || self.commit_objects(&rendered.id).agree_with(&rendered.lookups))
+            && self.inheritance(&record).is_ok_and(has_same_donor)
+    }
+
+    fn inheritance(&self, record: &Record<'_>) -> Result<Inheritance, String> {
+        let names = self.record_names.get_or_init(|| RecordNames::of(self.cluster.view));
+        Inheritance::of(self.cluster, record, names)
     }
 
     /// The output of a release whose chart may be among `files`.
@@ -241,13 +252,13 @@ impl<'a> Session<'a> {
             return Ok(found);
         }
         let record = self.record(&release.id);
-        let Inheritance { ledger, predecessor, warning } =
-            takeover::inheritance(self.cluster, &record).map_err(invalid)?;
-        // A new record has a key of its own.
-        let ledger = if record.exists() { ledger } else { Ledger { key: Vec::new(), ..ledger } };
-        if let Some((entry, revision, stored)) =
-            self.recorded(&record, |entry| entry.inputs == inputs)
-        {
+        let mut ledger = record.ledger().map_err(invalid)?;
+        let Inheritance { donor, predecessor, warning } =
+            self.inheritance(&record).map_err(invalid)?;
+        let (donor, inherited) = donor.unzip();
+        inherited.into_iter().for_each(|other| ledger.inherit(other));
+        let recorded = self.recorded(&record, |entry| donor.is_none() && entry.inputs == inputs);
+        if let Some((entry, revision, stored)) = recorded {
             let rendered = self.seal(&record, &ledger, entry, revision, Some(stored));
             return Ok(self.charts.remember(rendered.map_err(invalid)?));
         }
@@ -261,7 +272,12 @@ impl<'a> Session<'a> {
                 let entry = ReleaseRevision { inputs, ..entry };
                 let rendered =
                     self.seal(&record, &ledger, entry, revision, None).map_err(invalid)?;
-                Ok(self.charts.remember(RenderedRelease { predecessor, lookups, ..rendered }))
+                Ok(self.charts.remember(RenderedRelease {
+                    donor,
+                    predecessor,
+                    lookups,
+                    ..rendered
+                }))
             }
             Err(error) => {
                 self.failed_lookups.insert(release.id.clone(), lookups);

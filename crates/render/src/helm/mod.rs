@@ -157,7 +157,9 @@ pub struct RenderedRelease {
     pub base: Option<String>,
     /// The age recipients of the record at that time.
     pub recipients: Vec<String>,
-    /// The record of another source that this revision takes over.
+    /// The record of another source from which the release has its values.
+    pub donor: Option<Key>,
+    /// The same, if that source no longer has the release. The record is then deleted.
     pub predecessor: Option<Key>,
     /// What the chart looked up, each with a digest of the commit's changes to it.
     pub lookups: BTreeMap<Key, u64>,

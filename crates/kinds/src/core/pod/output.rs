@@ -50,6 +50,15 @@ pub fn without_output<'a>(reason: &str, message: &'a str) -> &'a str {
     }
 }
 
+/// The output of an exec probe, marked if [`without_output`] would take it for the node's words.
+pub fn marked_as_output(output: &str) -> String {
+    let seconds =
+        output.strip_prefix("command timed out after ").and_then(|rest| rest.strip_suffix('s'));
+    let is_timeout = seconds.is_some_and(|seconds| seconds.parse::<u64>().is_ok());
+    let is_ambiguous = !is_timeout && PROBE_RESULTS.iter().any(|one| output.starts_with(one));
+    if is_ambiguous { format!("output: {output}") } else { output.to_owned() }
+}
+
 /// The message of a terminated container if the runtime wrote it, and otherwise nothing.
 pub fn runtime_message(ended: &ContainerStateTerminated) -> &str {
     let is_of_runtime =
@@ -107,6 +116,19 @@ mod tests {
         ] {
             assert_eq!(without_output(reason, message), expected);
         }
+    }
+
+    #[test]
+    fn output_of_an_exec_probe_never_passes_for_a_result() {
+        let shown = |output| {
+            let message = format!("Readiness probe failed: {}", marked_as_output(output));
+            without_output("Unhealthy", &message).to_owned()
+        };
+        assert_eq!(shown("Get \"http://db?token=x\": refused"), "Readiness probe failed");
+        assert_eq!(
+            shown("command timed out after 1s"),
+            "Readiness probe failed: command timed out after 1s"
+        );
     }
 
     #[test]
