@@ -236,8 +236,8 @@ pub struct SourceConfig {
     pub on_failure: Option<OnFailure>,
     /// Whether the last output of crashed containers and failed probes goes into reverts and notes,
     /// without the values of their Secrets. By default it stays in the cluster.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub publish_container_output: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub publish_container_output: Option<bool>,
     /// Per-path overrides of `timing.commitDeadlineSeconds`. The longest deadline among the paths
     /// that a commit changes applies.
     pub deadlines: Vec<PathDeadline>,

@@ -172,7 +172,7 @@ pub(crate) fn spec(config: &SourceConfig) -> GitSourceSpec {
         verify: config.verify.clone(),
         fast_forward_only: config.fast_forward_only,
         on_failure: config.on_failure,
-        publish_container_output: config.publish_container_output,
+        publish_container_output: config.publish_container_output.unwrap_or_default(),
         deadlines: config.deadlines.clone(),
         health_check_exprs: config.health_check_exprs.clone(),
         ..GitSourceSpec::default()
