@@ -284,13 +284,13 @@ impl<'a> Record<'a> {
     }
 
     /// The commands that bring a record up to date, if the keys have changed or an earlier release
-    /// wrote it.
+    /// has not listed its certificates.
     pub fn refresh(&self) -> Result<Vec<Command>, String> {
         if !self.has_key() {
             Ok(Vec::new())
         } else if self.index.recipients != self.keyring.recipients() {
             self.reseal()
-        } else if self.index.certificates.is_none() && self.index.has_generated_values {
+        } else if self.has_unlisted_certificates()? {
             let applied = self.index.revisions.first().and_then(|entry| self.load(entry));
             let certificates = applied.map(|(revision, _)| revision.ledger.values.certificates());
             let index = ReleaseIndex {
@@ -301,6 +301,11 @@ impl<'a> Record<'a> {
         } else {
             Ok(Vec::new())
         }
+    }
+
+    fn has_unlisted_certificates(&self) -> Result<bool, String> {
+        let is_unknown = self.index.certificates.is_none() && self.index.has_generated_values;
+        Ok(is_unknown && !self.ledger()?.values.certificates().is_empty())
     }
 
     fn reseal(&self) -> Result<Vec<Command>, String> {
