@@ -26,6 +26,11 @@ impl Budget {
         Self { left: BURST, since: now }
     }
 
+    /// Whether an event would be dropped.
+    pub fn is_empty(&self, now: Timestamp) -> bool {
+        !Self { ..*self }.take(now)
+    }
+
     /// Takes one event from the budget; returns false when the budget is empty.
     pub fn take(&mut self, now: Timestamp) -> bool {
         let refill = REFILL.as_millis() as i64;

@@ -590,6 +590,10 @@ impl Pods {
             Outcome::Warning(why) => ("ProbeWarning", "warning", why),
             Outcome::Success | Outcome::Unknown => return,
         };
+        // Redacting searches all Secrets of the namespace, and a probe may fail every second.
+        if pod.budget.is_empty(now) {
+            return;
+        }
         let why = match probe.action {
             crate::pod::probe::Action::Exec(_) => kinds::container_output::marked_as_output(why),
             _ => why.clone(),

@@ -1,7 +1,7 @@
 //! The hashes that `htpasswd` and `bcrypt` in a template make. Their salt is random, so they differ
 //! in each run, but each must stay the hash of its password.
 
-use std::{cell::Cell, sync::LazyLock};
+use std::{cell::Cell, collections::BTreeSet, sync::LazyLock};
 
 use regex::Regex;
 
@@ -38,7 +38,7 @@ pub(super) fn has_hash(text: &str) -> bool {
 
 impl Passwords {
     pub(super) fn new(mut all: Vec<Password>) -> Self {
-        let mut known = std::collections::BTreeSet::new();
+        let mut known = BTreeSet::new();
         // bcrypt takes 72 bytes.
         all.retain(|one| {
             (1..=72).contains(&one.printed.len()) && known.insert(one.printed.clone())
@@ -56,11 +56,19 @@ impl Passwords {
     pub(super) fn settle(&self, runs: &mut [String; 2], kept: &str) {
         let hashes =
             |text: &str| Vec::from_iter(HASH.find_iter(text).map(|one| one.as_str().to_owned()));
-        let mut earlier = hashes(kept);
-        for (first, second) in hashes(&runs[0]).into_iter().zip(hashes(&runs[1])) {
-            earlier.retain(|hash| *hash != first);
+        let (printed, mut earlier) = (hashes(&runs[0]), hashes(kept));
+        // A hash that the chart has printed again is a literal.
+        let literals = BTreeSet::from_iter(&printed);
+        earlier.retain(|hash| !literals.contains(hash));
+        for (first, second) in printed.iter().cloned().zip(hashes(&runs[1])) {
             let Some(password) = self.find(&first, &second) else { continue };
-            let unchanged = earlier.iter().position(|hash| is_hash_of(&password.deployed, hash));
+            let unchanged = earlier
+                .iter()
+                .take_while(|_| self.may_compute())
+                .position(|hash| is_hash_of(&password.deployed, hash));
+            if self.is_exhausted() {
+                return;
+            }
             let hash = match unchanged {
                 Some(index) => earlier.remove(index),
                 None if password.printed == password.deployed => first.clone(),
@@ -75,15 +83,18 @@ impl Passwords {
         self.computations.get() > COMPUTATIONS_MAX
     }
 
+    /// Counts one computation; false once the limit is reached.
+    fn may_compute(&self) -> bool {
+        self.computations.replace(self.computations.get() + 1) < COMPUTATIONS_MAX
+    }
+
     fn find(&self, first: &str, second: &str) -> Option<&Password> {
         (first != second).then_some(())?;
-        let is_affordable = |_: &(usize, &Password)| {
-            self.computations.replace(self.computations.get() + 1) < COMPUTATIONS_MAX
-        };
         let all =
             self.all.iter().enumerate().cycle().skip(self.position.get()).take(self.all.len());
-        let (position, found) =
-            all.take_while(is_affordable).find(|(_, one)| is_hash_of(&one.printed, first))?;
+        let (position, found) = all
+            .take_while(|_| self.may_compute())
+            .find(|(_, one)| is_hash_of(&one.printed, first))?;
         self.position.set(position);
         Some(found)
     }
@@ -96,4 +107,23 @@ fn is_hash_of(password: &str, hash: &str) -> bool {
 fn hash_of(password: &str) -> Option<String> {
     let hash = bcrypt::hash_with_salt(password, COST, rand::random()).ok()?;
     Some(hash.format_for_version(bcrypt::Version::TwoA))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kept_hashes_count_toward_the_limit() {
+        let password = Password { printed: "new".to_owned(), deployed: "new".to_owned() };
+        let passwords = Passwords::new(vec![password]);
+        passwords.computations.set(COMPUTATIONS_MAX - 2);
+        let fresh = [(); 2].map(|()| hash_of("new").unwrap());
+        let mut runs = fresh.clone();
+
+        passwords.settle(&mut runs, &format!("{}\n", hash_of("old").unwrap()).repeat(3));
+
+        assert!(passwords.is_exhausted());
+        assert_eq!(runs, fresh);
+    }
 }

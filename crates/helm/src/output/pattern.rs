@@ -1,11 +1,14 @@
 //! A value that is partly random, such as a URL with a password: what two runs have in common is
 //! fixed, and the rest is random. Its random parts are kept, and its fixed parts follow the chart.
 
-use std::sync::LazyLock;
+use std::{collections::BTreeSet, sync::LazyLock};
 
 use regex::Regex;
 
 use crate::support::pattern;
+
+/// Maximum of the size of a kept value times the number of its parts, since each is searched for.
+const SEARCHED_BYTES_MAX: usize = 1 << 20;
 
 /// What becomes of a kept value.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,8 +41,9 @@ pub(super) fn compare(first: &str, second: &str, kept: &str) -> Comparison {
         return comparison;
     }
     let Some(parts) = parts(first, second) else {
-        let mut common = first.lines().filter(|line| second.lines().any(|other| other == *line));
-        return if common.all(|line| kept.contains(line)) {
+        let [first, second, kept] =
+            [first, second, kept].map(|text| BTreeSet::from_iter(text.lines()));
+        return if (&first & &second).is_subset(&kept) {
             Comparison::Same
         } else {
             Comparison::Unresolved
@@ -50,7 +54,8 @@ pub(super) fn compare(first: &str, second: &str, kept: &str) -> Comparison {
     }
     // Only their length tells where the random parts end.
     let has_fixed_lengths = first.lines().map(str::len).eq(second.lines().map(str::len));
-    match refilled(&parts, kept).filter(|_| has_fixed_lengths) {
+    let is_small = parts.len() * kept.len() <= SEARCHED_BYTES_MAX;
+    match (has_fixed_lengths && is_small).then(|| refilled(&parts, kept)).flatten() {
         Some(updated) => Comparison::Updated(updated),
         // An adopted password may have another length.
         None if has_fixed_parts(&parts, kept) => Comparison::Same,
@@ -286,6 +291,16 @@ mod tests {
             compare("redis://:a%40b%2F@new", "redis://:%3Cxy@new", "redis://:k%24ept@old");
         assert_eq!(comparison, Updated("redis://:k%24ept@new".to_owned()));
         assert_eq!(compare("key=a%40b%2F;new", "key=%3Cxy;new", "key=k%24e;old"), Unresolved);
+    }
+
+    #[test]
+    fn value_with_very_many_parts_is_not_searched() {
+        let lines =
+            |count, value: &str| String::from_iter((0..count).map(|at| format!("k{at}={value}\n")));
+        let changed =
+            |count| check(&(lines(count, "X") + "port=2"), &(lines(count, "kept0001") + "port=1"));
+        assert!(matches!(changed(10), Updated(_)));
+        assert_eq!(changed(1000), Unresolved);
     }
 
     #[test]

@@ -63,7 +63,7 @@ pub(crate) struct Invocation<'a> {
     pub(crate) limits: Limits,
 }
 
-/// The result of a process that has ended by itself.
+/// The result of a process that has exited within its limits.
 pub(crate) struct Output {
     pub(crate) is_success: bool,
     pub(crate) printed: String,

@@ -30,7 +30,7 @@ const PROBE_RESULTS: [&str; 6] = [
 /// them away.
 const REDACTED_CHARS_MIN: usize = 4;
 
-/// Minimum length of a word within a secret that is redacted by itself.
+/// Minimum length of a word within a secret that is also redacted alone.
 const WORD_CHARS_MIN: usize = 8;
 
 /// Whether the message of an event with this reason may have output.
