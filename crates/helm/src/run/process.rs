@@ -28,10 +28,16 @@ const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 /// The unit of the CPU times in `/proc`.
 const TICK: Duration = Duration::from_millis(10);
 
+/// The time between two measurements of a process's CPU time.
+const MEASUREMENT_PERIOD: Duration = Duration::from_millis(100);
+
+/// The kernel's limit ends a process whose server was killed. It counts sampled ticks, which on a
+/// busy host can be far ahead of the real CPU time, so it is this many times as high.
+const KERNEL_LIMIT_FACTOR: u64 = 10;
+
 /// What one process may use.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
-    /// It also ends a process whose server was killed.
     pub(crate) cpu_time: Duration,
     /// The time after which the process is ended, to be tried again.
     pub(crate) time: Duration,
@@ -130,11 +136,17 @@ impl Invocation<'_> {
             }
             Ok(())
         };
-        let ((), printed, errors) =
-            tokio::try_join!(writing, read(child.stdout.take()), read(child.stderr.take()))?;
-        // The kernel's count for the limit is a little ahead of this one.
         let Limits { cpu_time: cpu_time_max, memory_bytes, advice, .. } = self.limits;
-        let is_out_of_time = cpu_time(pid).is_some_and(|used| used >= cpu_time_max.mul_f64(0.9));
+        let exchange = async {
+            tokio::try_join!(writing, read(child.stdout.take()), read(child.stderr.take()))
+        };
+        let ((), printed, errors) = tokio::select! {
+            output = exchange => output?,
+            () = wait_for_cpu_time(pid, cpu_time_max) => {
+                let message = format!("Helm needs more than {cpu_time_max:?} of CPU time: {advice}");
+                return Err(message.into());
+            }
+        };
         let status = child.wait().await?;
         match status.code() {
             Some(code @ (0 | 1)) => Ok(Output { is_success: code == 0, printed, errors }),
@@ -143,9 +155,6 @@ impl Invocation<'_> {
                 "Helm crashed or needs more than {memory_bytes} bytes of memory: {advice}"
             )
             .into()),
-            None if is_out_of_time => {
-                Err(format!("Helm needs more than {cpu_time_max:?} of CPU time: {advice}").into())
-            }
             _ => Err(Failure::Unavailable(format!("Helm terminated with {status}"))),
         }
     }
@@ -155,7 +164,7 @@ impl Invocation<'_> {
         let Limits { cpu_time, memory_bytes, file_bytes, .. } = self.limits;
         let all = [
             (Resource::DATA, memory_bytes),
-            (Resource::CPU, cpu_time.as_secs()),
+            (Resource::CPU, cpu_time.as_secs() * KERNEL_LIMIT_FACTOR),
             (Resource::FSIZE, file_bytes),
             (Resource::CORE, 0),
         ];
@@ -163,6 +172,13 @@ impl Invocation<'_> {
             let limit = limit.min(resource.get()?.1);
             rlimit::prlimit(pid, resource, Some((limit, limit)), None)
         })
+    }
+}
+
+/// Returns once a child has used this much CPU time.
+async fn wait_for_cpu_time(pid: i32, limit: Duration) {
+    while cpu_time(pid).is_none_or(|used| used < limit) {
+        tokio::time::sleep(MEASUREMENT_PERIOD).await;
     }
 }
 
