@@ -64,6 +64,11 @@ impl Verdict {
         self
     }
 
+    /// The worse of two verdicts; the other's evidence is left out if it has passed.
+    fn unless(self, other: Self) -> Self {
+        if matches!(other, Self::Passed(_)) { self } else { self.max(other) }
+    }
+
     fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Passed(one), Self::Passed(other)) => Self::Passed(format!("{one}; {other}")),
@@ -76,10 +81,20 @@ impl Verdict {
 pub fn of_release(view: &View, release: &Release) -> Verdict {
     let each =
         release.members.iter().map(|member| of_member(view, release, member).about(&member.name()));
-    each.reduce(Verdict::and).unwrap_or(Verdict::Inconclusive(String::new()))
+    let verdict = each.reduce(Verdict::and).unwrap_or(Verdict::Inconclusive(String::new()));
+    match &release.observed.interruption {
+        Some(interruption) if !matches!(verdict, Verdict::Failed(_)) => {
+            Verdict::Inconclusive(format!(
+                "the analysis is interrupted, because node {} did not respond",
+                interruption.node
+            ))
+        }
+        _ => verdict,
+    }
 }
 
-fn of_member(view: &View, release: &Release, member: &Member) -> Verdict {
+/// The verdict on one member.
+pub fn of_member(view: &View, release: &Release, member: &Member) -> Verdict {
     let settings = view.object(&member.deployment).map(Settings::of).unwrap_or_default();
     let counts = release
         .observed
@@ -115,53 +130,108 @@ fn of_job(view: &View, release: &Release, member: &Member, cron_job: &str) -> Ve
 
 /// The verdict on the requests of the stable version and the canary.
 pub fn of_traffic(both: &[Traffic; 2], settings: &Settings) -> Verdict {
-    let requests = both.each_ref().map(Traffic::requests);
-    let slow_ms = SLOW_MS_MIN.max(both[0].p90_ms().unwrap_or(0.0) * settings.max_latency_factor);
-    let errors = compare(
-        requests,
-        both.each_ref().map(|one| one.errors),
-        settings.max_error_increase,
-        "failed",
-    );
-    let slow = both.each_ref().map(|one| one.slower_than(slow_ms));
-    let latency =
-        compare(requests, slow, SLOW_INCREASE_MAX, &format!("took more than {slow_ms:.0} ms"));
-    match errors {
-        // Errors need no minimum, but the first requests of a process are often slow.
-        Verdict::Failed(_) => errors,
-        _ if requests.iter().any(|count| *count < settings.min_requests) => Verdict::Inconclusive(
-            format!("waiting until each version has served {} requests", settings.min_requests),
-        ),
-        _ if matches!(latency, Verdict::Passed(_)) => errors,
-        _ => errors.and(latency),
+    let tolerance = settings.max_error_increase;
+    let errors = Comparison::new(both, |one| one.errors).judge(tolerance, "failed");
+    // Clients cause these too, often at a rate that varies by more than the tolerance.
+    let by_clients = |count: fn(&Traffic) -> u64, what| {
+        let comparison = Comparison::new(both, count);
+        comparison.judge(tolerance + comparison.noise(), what)
+    };
+    let outcomes = errors
+        .unless(by_clients(|one| one.rejected, "got a client error"))
+        .unless(by_clients(|one| one.canceled, "were canceled by the client"));
+    // Failures need no minimum, but the first requests of a process are often slow.
+    if matches!(outcomes, Verdict::Failed(_)) {
+        return outcomes;
+    }
+    if both.iter().any(|one| one.requests() < settings.min_requests) {
+        let count = settings.min_requests;
+        return Verdict::Inconclusive(format!(
+            "waiting until each version has served {count} requests"
+        ));
+    }
+    let outcomes = outcomes.unless(of_latency(both, settings));
+    let hanging = Comparison::new(both, |one| one.in_flight);
+    if hanging.increase() > tolerance + hanging.noise() {
+        return outcomes.and(Verdict::Pending(
+            "waiting for requests that the new version has not finished".to_owned(),
+        ));
+    }
+    outcomes
+}
+
+fn of_latency(both @ [stable, _]: &[Traffic; 2], settings: &Settings) -> Verdict {
+    let slow_ms = SLOW_MS_MIN.max(stable.p90_ms().unwrap_or(0.0) * settings.max_latency_factor);
+    Comparison::new(both, |one| one.slower_than(slow_ms))
+        .judge(SLOW_INCREASE_MAX, &format!("took more than {slow_ms:.0} ms"))
+}
+
+/// The bad requests of one version, among all of its requests.
+struct Proportion {
+    bad: f64,
+    all: f64,
+}
+
+impl Proportion {
+    fn rate(&self) -> f64 {
+        (self.bad / self.all.max(1.0)).min(1.0)
     }
 }
 
-fn compare(requests: [u64; 2], bad: [u64; 2], tolerance: f64, what: &str) -> Verdict {
-    let [stable, canary] = [0, 1].map(|at| bad[at] as f64 / requests[at].max(1) as f64);
-    let evidence = format!(
-        "{} of {} requests to the new version {what} ({:.1}%), compared with {} of {} to the stable version ({:.1}%)",
-        bad[1],
-        requests[1],
-        canary * 100.0,
-        bad[0],
-        requests[0],
-        stable * 100.0
-    );
-    if canary - stable <= tolerance {
-        return Verdict::Passed(evidence);
+/// One kind of bad request in both versions.
+struct Comparison {
+    stable: Proportion,
+    canary: Proportion,
+}
+
+impl Comparison {
+    fn new(both: &[Traffic; 2], count_bad: impl Fn(&Traffic) -> u64) -> Self {
+        let [stable, canary] = both
+            .each_ref()
+            .map(|one| Proportion { bad: count_bad(one) as f64, all: one.requests() as f64 });
+        Self { stable, canary }
     }
-    let ([to_stable, to_canary], [of_stable, of_canary]) =
-        (requests.map(|n| n as f64), bad.map(|n| n as f64));
-    let share = to_canary / (to_stable + to_canary);
-    let ratio = |factor: f64| {
-        (of_canary * factor.ln() - (of_stable + of_canary) * (share * (factor - 1.0)).ln_1p()).exp()
-    };
-    if FACTORS.map(ratio).iter().sum::<f64>() / FACTORS.len() as f64 > 1.0 / RISK {
-        Verdict::Failed(evidence)
-    } else {
-        Verdict::Inconclusive(
-            "the new version looks worse, but more requests are needed to be sure".to_owned(),
-        )
+
+    fn increase(&self) -> f64 {
+        self.canary.rate() - self.stable.rate()
+    }
+
+    /// Two standard errors of the canary's rate, if it is as good as the stable version.
+    fn noise(&self) -> f64 {
+        let rate = self.stable.rate();
+        2.0 * (rate * (1.0 - rate) / self.canary.all.max(1.0)).sqrt()
+    }
+
+    fn is_significant(&self) -> bool {
+        let Self { stable, canary } = self;
+        let share = canary.all / (stable.all + canary.all);
+        let ratio = |factor: f64| {
+            (canary.bad * factor.ln()
+                - (stable.bad + canary.bad) * (share * (factor - 1.0)).ln_1p())
+            .exp()
+        };
+        FACTORS.map(ratio).iter().sum::<f64>() / FACTORS.len() as f64 > 1.0 / RISK
+    }
+
+    fn judge(&self, tolerance: f64, what: &str) -> Verdict {
+        let Self { stable, canary } = self;
+        let evidence = format!(
+            "{} of {} requests to the new version {what} ({:.1}%), compared with {} of {} to the stable version ({:.1}%)",
+            canary.bad,
+            canary.all,
+            canary.rate() * 100.0,
+            stable.bad,
+            stable.all,
+            stable.rate() * 100.0
+        );
+        if self.increase() <= tolerance {
+            Verdict::Passed(evidence)
+        } else if self.is_significant() {
+            Verdict::Failed(evidence)
+        } else {
+            Verdict::Inconclusive(
+                "the new version looks worse, but more requests are needed to be sure".to_owned(),
+            )
+        }
     }
 }

@@ -10,6 +10,7 @@ pub mod progress;
 pub mod query;
 mod release;
 pub mod settings;
+pub mod tally;
 #[cfg(test)]
 mod tests;
 pub mod unreadable;

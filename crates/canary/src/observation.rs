@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
-use kinds::canary::{Split, Traffic, TrafficReport};
-use model::{Key, Object, fnv1a};
+use kinds::canary::{Split, Traffic};
+use model::{Key, NodeName, Object, fnv1a};
 use serde::{Deserialize, Serialize};
 use state::View;
 
@@ -28,6 +28,24 @@ pub struct Observations {
     pub traffic: BTreeMap<String, [Traffic; 2]>,
     /// The latest result of each check, and how often it has had that kind of result in a row.
     checks: BTreeMap<String, (Verdict, u8)>,
+    /// The silence of a node, during which no step ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interruption: Option<Interruption>,
+    /// How often the counting has started again after the loss of a node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<u64>,
+}
+
+/// A node that the analysis depends on has missed a round.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Interruption {
+    /// The node.
+    pub node: NodeName,
+    /// Whether it has pods of the release, so that requests may fail through no fault of theirs.
+    pub has_pods: bool,
+    /// The rounds since then in which no such node was silent.
+    pub complete_rounds: u8,
 }
 
 /// Something that the leader tests in each round.
@@ -47,6 +65,11 @@ pub enum Check {
 }
 
 impl Observations {
+    /// Whether new observations are discarded.
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.interruption.as_ref().is_some_and(|interruption| interruption.has_pods)
+    }
+
     /// The verdict of a check.
     pub(crate) fn verdict(&self, member: &Member, check: &str) -> Verdict {
         match self.checks.get(&check_key(member, check)) {
@@ -74,6 +97,16 @@ pub fn job_of(release: &Release, member: &Member, cron_job: &str) -> Key {
 }
 
 impl Release {
+    /// The split of the current step, without its pods.
+    pub fn split(&self) -> Split {
+        Split {
+            release: self.name.clone(),
+            weight: self.status.weight,
+            epoch: self.observed.epoch.unwrap_or(0),
+            ..Split::default()
+        }
+    }
+
     /// Whether the leader collects observations.
     pub fn is_observed(&self) -> bool {
         self.status.phase == Phase::Progressing
@@ -113,31 +146,10 @@ impl Release {
         all
     }
 
-    /// Records one round: the counts of the nodes that responded, and the results of the checks.
-    pub fn observe(
-        &mut self,
-        view: &View,
-        nodes: &[TrafficReport],
-        results: Vec<(String, Verdict)>,
-    ) {
-        for member in &self.members {
-            let mut sums = <[Traffic; 2]>::default();
-            for (service, _) in versions::services(view, member) {
-                let counter = Split::counter(
-                    &self.name,
-                    self.status.weight,
-                    &service.key().namespace,
-                    &service.key().name,
-                );
-                for counts in nodes.iter().filter_map(|node| node.get(&counter)) {
-                    sums.iter_mut().zip(counts).for_each(|(sum, count)| sum.add(count));
-                }
-            }
-            // A node that misses a round does not take its evidence with it.
-            let known = self.observed.traffic.entry(member.name()).or_default();
-            if sums[1].requests() >= known[1].requests() {
-                *known = sums;
-            }
+    /// Records the results of one round of checks. Those during the loss of a node say nothing.
+    pub fn record_checks(&mut self, mut results: Vec<(String, Verdict)>) {
+        if self.observed.is_suspended() {
+            results.clear();
         }
         let mut before = std::mem::take(&mut self.observed.checks);
         for (key, verdict) in results {
@@ -152,7 +164,7 @@ impl Release {
     }
 }
 
-fn is_serving(pod: &Object) -> bool {
+pub(crate) fn is_serving(pod: &Object) -> bool {
     let mut conditions = pod
         .view::<Pod>()
         .into_iter()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kinds::canary::Traffic;
+use kinds::canary::{RequestOutcome, Traffic};
 
 use crate::{
     Release,
@@ -11,15 +11,18 @@ use crate::{
     settings::{Plan, Settings},
 };
 
+const BAD: [RequestOutcome; 3] =
+    [RequestOutcome::Failed, RequestOutcome::Rejected, RequestOutcome::Canceled];
+
 /// A seeded number from 0 to 1.
 fn random(state: &mut u64) -> f64 {
     *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
     (*state >> 11) as f64 / (1_u64 << 53) as f64
 }
 
-/// Whether a release with the steps 10% and 50% is aborted. Each version has an error rate and a
-/// mean latency. A step lasts for at least 3,000 requests, which are analyzed in rounds of 250.
-fn is_aborted(seed: &mut u64, versions: [(f64, f64); 2]) -> bool {
+/// Whether a release with the steps 10% and 50% is aborted. Each version has a rate for each `bad`
+/// outcome, and a mean latency. A step lasts for at least 3,000 requests, in rounds of 250.
+fn is_aborted(seed: &mut u64, bad: &[RequestOutcome], versions: [(f64, f64); 2]) -> bool {
     [0.1, 0.5].into_iter().any(|weight| {
         let mut both = <[Traffic; 2]>::default();
         let decision = (1..).find_map(|round| {
@@ -28,7 +31,10 @@ fn is_aborted(seed: &mut u64, versions: [(f64, f64); 2]) -> bool {
                 let took = Duration::from_micros(
                     (-versions[at].1 * 1000.0 * (1.0 - random(seed)).ln()) as u64,
                 );
-                both[at].count(random(seed) < versions[at].0, took);
+                both[at].count(took);
+                if let Some(outcome) = bad.get((random(seed) / versions[at].0) as usize) {
+                    both[at].record(*outcome);
+                }
             }
             match of_traffic(&both, &Settings::default()) {
                 Verdict::Failed(_) => Some(true),
@@ -46,7 +52,7 @@ fn analysis_aborts_none_of_3200_equally_good_versions() {
     let mut seed = 1;
     for errors in [0.001, 0.01, 0.05, 0.3] {
         assert_eq!(
-            (0..800).filter(|_| is_aborted(&mut seed, [(errors, 40.0); 2])).count(),
+            (0..800).filter(|_| is_aborted(&mut seed, &BAD, [(errors, 40.0); 2])).count(),
             0,
             "{errors}"
         );
@@ -59,15 +65,38 @@ fn analysis_aborts_versions_with_more_errors_or_latency() {
     for versions in
         [[(0.0, 5.0), (0.05, 5.0)], [(0.01, 5.0), (0.05, 5.0)], [(0.0, 40.0), (0.0, 160.0)]]
     {
-        assert!((0..200).all(|_| is_aborted(&mut seed, versions)), "{versions:?}");
+        for bad in BAD {
+            assert!(
+                (0..100).all(|_| is_aborted(&mut seed, &[bad], versions)),
+                "{bad:?} {versions:?}"
+            );
+        }
     }
-    assert!(!is_aborted(&mut seed, [(0.05, 1.0), (0.0, 5.0)]), "fewer errors, and still fast");
+    assert!(
+        !is_aborted(&mut seed, &BAD, [(0.05, 1.0), (0.0, 5.0)]),
+        "fewer errors, and still fast"
+    );
+}
+
+#[test]
+fn unfinished_requests_hold_a_step_unless_both_versions_stream() {
+    let verdict = |in_flight: [u64; 2]| {
+        let both = in_flight.map(|count| {
+            let mut traffic = Traffic::default();
+            (0..500).for_each(|_| traffic.count(Duration::ZERO));
+            traffic.in_flight = count;
+            traffic
+        });
+        of_traffic(&both, &Settings::default())
+    };
+    assert!(matches!(verdict([1, 35]), Verdict::Pending(_)));
+    assert!(matches!(verdict([150, 165]), Verdict::Passed(_)));
 }
 
 #[test]
 fn missing_data_never_passes() {
     let mut both = <[Traffic; 2]>::default();
-    (0..399).for_each(|n| both[n % 2].count(false, Duration::ZERO));
+    (0..399).for_each(|n| both[n % 2].count(Duration::ZERO));
     assert!(matches!(of_traffic(&both, &Settings::default()), Verdict::Inconclusive(_)));
     let query: Query = "x <= 1".parse().unwrap();
     let verdict = |values: &[f64]| Verdict::of_values(&query, values);

@@ -110,7 +110,8 @@ fn plan_source(
     let unready = health.waiting.into_iter().map(|waiting| {
         let membership = (has_rollouts && waiting.reason != NODE_FAULT)
             .then(|| rollout::membership(view, source, &waiting.key));
-        let waits_for_node = faulty_nodes.block(view, &waiting.key, inputs.now);
+        let waits_for_node =
+            !waiting.is_aborted() && faulty_nodes.block(view, &waiting.key, inputs.now);
         Unready { membership: membership.flatten(), waits_for_node, by_restart: None, waiting }
     });
     let mut unfinished: Vec<Unready> = unready.collect();

@@ -55,6 +55,18 @@ pub(crate) struct Waiting {
     pub(crate) problem: Problem,
 }
 
+impl Waiting {
+    /// Whether its release was aborted. That is final, whatever happens to its nodes.
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.reason == canary::ABORTED
+    }
+
+    /// Whether it waits for other workloads, or for steps that have deadlines of their own.
+    pub(crate) fn waits_for_others(&self) -> bool {
+        [health::WAITING, canary::IN_PROGRESS].contains(&&*self.reason)
+    }
+}
+
 /// Checks all workloads and custom resources of a source. Other objects are at their desired state
 /// as soon as they are stored.
 pub(crate) fn health_summary(view: &View, source: &str) -> HealthSummary {

@@ -16,7 +16,7 @@ const CRASH_SECONDS: i64 = 360;
 const BINDING_SECONDS: i64 = 5;
 
 /// The nodes that are not ready, or whose pods are not known to be reachable.
-pub(crate) struct FaultyNodes(BTreeSet<NodeName>);
+pub(crate) struct FaultyNodes(pub(crate) BTreeSet<NodeName>);
 
 impl FaultyNodes {
     pub(crate) fn of(view: &View) -> Self {

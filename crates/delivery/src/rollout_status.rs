@@ -98,9 +98,7 @@ pub(crate) fn update(
         let is_stuck = canaries::is_in_progress(view, &name.source)
             || unready.iter().any(|one| health::is_custom(&one.waiting.key.kind))
             || members.iter().any(|(waiting, _)| waiting.reason != WAITING);
-        let late = may_fail().filter(|(waiting, _)| {
-            !is_stuck || ![WAITING, canary::IN_PROGRESS].contains(&&*waiting.reason)
-        });
+        let late = may_fail().filter(|(waiting, _)| !is_stuck || !waiting.waits_for_others());
         failed =
             late.map(|(w, member)| FailedWorkload::new(w, member, "DeadlineExceeded")).collect();
     }
@@ -129,7 +127,7 @@ pub(crate) fn early_failure<'a>(
     resumed_at: Option<Timestamp>,
     inputs: &Inputs<'_>,
 ) -> Result<FailedWorkload<'a>, Option<Timestamp>> {
-    if waiting.failed && resumed_at.is_none() {
+    if waiting.failed && (resumed_at.is_none() || waiting.is_aborted()) {
         return Ok(FailedWorkload::new(waiting, membership, &waiting.reason));
     }
     // Until its controller has started the rollout, the pods are those of the version before.

@@ -62,6 +62,8 @@ pub struct Commit {
     pub subject: String,
     /// The message after the subject, trailers included; may be empty.
     pub body: String,
+    /// The whole message.
+    pub message: String,
     /// `Key: value` lines of the last paragraph, in order, as git-interpret-trailers reads them.
     pub trailers: Vec<(String, String)>,
 }
@@ -83,6 +85,7 @@ impl Commit {
             committer: Person::of(&commit.committer()),
             subject: subject_of(commit),
             body: text(commit.body_bytes()),
+            message: text(Some(commit.message_bytes())),
             trailers: trailers(commit.message_bytes())?,
         })
     }

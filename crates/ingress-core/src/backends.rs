@@ -127,11 +127,7 @@ impl<'a> Backends<'a> {
             };
             let endpoints =
                 usable(slices, port_name, |one| (split.contains(one) && is_serving(one), false));
-            CanaryEndpoints {
-                counter: Split::counter(&split.release, split.weight, namespace, name).into(),
-                split,
-                endpoints,
-            }
+            CanaryEndpoints { counter: split.counter(namespace, name).into(), split, endpoints }
         });
         let protocol = protocol_of(port).unwrap_or_default();
         Destination {

@@ -53,7 +53,7 @@ pub use hosts::host_of;
 pub use kinds::{
     BackendProtocol, ClientAuthMode, ExternalAuth, INGRESS_CONDITION, IngressSettings, Network,
     TlsFault, TlsSecret,
-    canary::{Traffic, TrafficReport, Version},
+    canary::{RequestOutcome, Traffic, TrafficReport, Version},
     networking::gateway::{Header, HeaderChanges},
     tls_secret, validity,
 };

@@ -23,7 +23,7 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// `None` unless both versions have endpoints.
+    /// `None` unless both versions have endpoints. At 0%, testers need only those of the canary.
     pub(crate) fn of(route: &Route, canary: CanaryEndpoints) -> Option<Self> {
         let CanaryEndpoints { split: Split { weight, tester_value, .. }, counter, endpoints } =
             canary;
@@ -42,10 +42,7 @@ impl Versions {
                 })
             },
         );
-        routes.iter().all(|route| !route.endpoints.is_empty()).then_some(Self {
-            routes,
-            weight,
-            tester_value,
-        })
+        let [has_stable, has_canary] = routes.each_ref().map(|route| !route.endpoints.is_empty());
+        (has_canary && (has_stable || weight == 0)).then_some(Self { routes, weight, tester_value })
     }
 }

@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 
-use super::pool::Lease;
+use super::{pool::Lease, sample::RequestSample};
 
 /// The body of a response.
 pub(super) enum Answer {
@@ -33,6 +33,14 @@ pub(super) enum Answer {
 impl Answer {
     pub(super) fn words(text: impl Into<Bytes>) -> Self {
         Self::Generated(Full::new(text.into()))
+    }
+
+    /// Tells a sample how this body ends.
+    pub(super) fn report_to(&mut self, sample: RequestSample) {
+        match self {
+            Self::Pod(pod) if !pod.body.is_end_stream() => pod.sample = Some(Box::new(sample)),
+            _ => sample.on_end(None),
+        }
     }
 }
 
@@ -48,7 +56,11 @@ impl Body for Answer {
             Self::Generated(words) => {
                 Pin::new(words).poll_frame(cx).map_err(|never| match never {})
             }
-            Self::Pod(body) => Pin::new(body).poll_frame(cx),
+            Self::Pod(body) => {
+                let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
+                body.report(frame.as_ref());
+                Poll::Ready(frame)
+            }
         }
     }
 
@@ -79,11 +91,25 @@ pub(super) struct FromPod {
     /// Runs while the pod sends nothing.
     deadline: Option<Pin<Box<Sleep>>>,
     is_silent: bool,
+    sample: Option<Box<RequestSample>>,
 }
 
 impl FromPod {
     pub(super) fn new(body: Incoming, lease: Option<Lease>, silence_max: Duration) -> Self {
-        Self { body, lease, silence_max, deadline: None, is_silent: false }
+        Self { body, lease, silence_max, deadline: None, is_silent: false, sample: None }
+    }
+
+    /// Ends the sample with the last frame: a body of a known length is not polled after that.
+    fn report(&mut self, frame: Option<&FrameResult>) {
+        let Some(sample) = self.sample.take() else { return };
+        match frame {
+            Some(Ok(frame)) if frame.is_data() && !self.body.is_end_stream() => {
+                self.sample = Some(sample)
+            }
+            Some(Ok(frame)) => sample.on_end(frame.trailers_ref()),
+            Some(Err(_)) => sample.on_error(),
+            None => sample.on_end(None),
+        }
     }
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<FrameResult>> {

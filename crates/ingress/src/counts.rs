@@ -1,8 +1,11 @@
 //! Counts requests and the time until their responses.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
-use hyper::Response;
 use ingress_core::{Route, Traffic, TrafficReport};
 use k8s_openapi::api::networking::v1::Ingress;
 use model::Key;
@@ -14,11 +17,8 @@ use super::workers::Shards;
 /// many Ingresses has some thousands, because each Ingress has a few statuses.
 const SERIES_MAX: usize = 16_384;
 
-/// Maximum number of a worker's counters for releases; the least recently used one makes room.
+/// Maximum number of counters for releases; the least recently used one makes room.
 const VERSIONS_MAX: usize = 1024;
-
-/// The gRPC status codes that correspond to an HTTP status of 500 or more.
-const GRPC_ERRORS: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
 
 /// The properties of requests that are counted together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,9 +54,10 @@ struct Table {
     /// Requests that match no route.
     others: ByStatus,
     series: usize,
-    /// The requests for the two versions in a release, and the time of the last one.
-    versions: BTreeMap<Arc<str>, ([Traffic; 2], Instant)>,
 }
+
+/// The requests for the two versions in each release, and the time of the last one.
+type VersionCounts = BTreeMap<Arc<str>, ([Traffic; 2], Instant)>;
 
 impl Table {
     /// The count of a known series; needs no allocation.
@@ -105,11 +106,14 @@ impl Table {
 
 /// Requests, counted since the agent started.
 #[derive(Debug, Default)]
-pub struct Counts(Shards<Table>);
+pub struct Counts {
+    tables: Shards<Table>,
+    versions: Mutex<VersionCounts>,
+}
 
 impl Counts {
     pub(super) fn count(&self, route: Option<&Route>, status: u16, took: Duration) {
-        let mut table = self.0.own().lock();
+        let mut table = self.tables.own().lock();
         match table.known(route, status) {
             Some((count, time)) => {
                 *count += 1;
@@ -119,72 +123,41 @@ impl Counts {
         }
     }
 
-    /// Starts to measure a request for the version of its route.
-    pub(super) fn sample<'a>(&'a self, route: &'a Route, began: Instant) -> Sample<'a> {
-        Sample { counts: self, route, began, is_error: false }
-    }
-
-    fn count_version(&self, route: &Route, is_error: bool, began: Instant) {
+    /// Updates the counts for the version of a route. A request may end on another thread than it
+    /// began, so they are not divided among the workers.
+    pub(super) fn update_version(&self, route: &Route, update: impl FnOnce(&mut Traffic)) {
         let Some((counter, version)) = &route.version else { return };
-        let all = &mut self.0.own().lock().versions;
+        let now = Instant::now();
+        let mut all = self.lock_versions();
         if all.len() >= VERSIONS_MAX && !all.contains_key(counter) {
             let oldest = all.values().map(|(_, at)| *at).min();
             all.retain(|_, (_, at)| Some(*at) != oldest);
         }
         let (counts, last) =
-            all.entry(counter.clone()).or_insert_with(|| (Default::default(), began));
-        counts[*version as usize].count(is_error, began.elapsed());
-        *last = began;
+            all.entry(counter.clone()).or_insert_with(|| (Default::default(), now));
+        update(&mut counts[*version as usize]);
+        *last = now;
     }
 
     /// The requests for the versions in releases.
     pub fn versions(&self) -> TrafficReport {
-        let mut sums = TrafficReport::new();
-        for table in self.0.each() {
-            for (counter, (counts, _)) in &table.versions {
-                sums.entry(counter.to_string())
-                    .or_default()
-                    .iter_mut()
-                    .zip(counts)
-                    .for_each(|(sum, one)| sum.add(one));
-            }
-        }
-        sums
+        let all = self.lock_versions();
+        all.iter().map(|(counter, (counts, _))| (counter.to_string(), counts.clone())).collect()
+    }
+
+    fn lock_versions(&self) -> MutexGuard<'_, VersionCounts> {
+        self.versions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The number of requests of each series, and the total time until their responses began.
     pub fn all(&self) -> Vec<(Series, u64, Duration)> {
         let mut sums: BTreeMap<Series, Count> = BTreeMap::new();
-        for table in self.0.each() {
+        for table in self.tables.each() {
             for (series, (count, time)) in table.all() {
                 let sum = sums.entry(series).or_default();
                 *sum = (sum.0 + count, sum.1 + *time);
             }
         }
         sums.into_iter().map(|(series, (count, time))| (series, count, time)).collect()
-    }
-}
-
-/// A request for the analysis of a release. It is counted when it is dropped, so that one whose
-/// client has given up waiting counts as slow.
-pub(super) struct Sample<'a> {
-    counts: &'a Counts,
-    route: &'a Route,
-    began: Instant,
-    is_error: bool,
-}
-
-impl Sample<'_> {
-    pub(super) fn finish<B>(mut self, response: &Response<B>) {
-        let grpc_status =
-            self.route.protocol.is_http2().then(|| response.headers().get("grpc-status")).flatten();
-        self.is_error = response.status().is_server_error()
-            || grpc_status.is_some_and(|code| GRPC_ERRORS.iter().any(|error| code == error));
-    }
-}
-
-impl Drop for Sample<'_> {
-    fn drop(&mut self) {
-        self.counts.count_version(self.route, self.is_error, self.began);
     }
 }

@@ -41,6 +41,7 @@ use super::{
     passwords::PasswordChecker,
     pool::{Endpoint, Lease, Pool},
     resolver::Resolver,
+    sample::RequestSample,
     workers::Shards,
 };
 use crate::stream::relay;
@@ -164,7 +165,9 @@ impl Forwarder {
         let (mut response, route) = match decision {
             Ok((host, Decision::Forward(forward))) => {
                 let changes = forward.changes.as_deref();
-                let sample = forward.is_sample.then(|| self.counts.sample(&forward.route, began));
+                let sample = forward.is_sample.then(|| {
+                    RequestSample::start(self.counts.clone(), forward.route.clone(), began)
+                });
                 let carry = || self.carry(&forward, host, caller, &client, request);
                 let carried = match changes.and_then(|changes| changes.duration_max) {
                     // Boxed, so that the future of every other request is smaller.
@@ -172,7 +175,9 @@ impl Forwarder {
                     None => carry().await,
                 };
                 let mut response = carried.unwrap_or_else(Response::from);
-                sample.into_iter().for_each(|sample| sample.finish(&response));
+                if let Some(sample) = sample.and_then(|sample| sample.on_headers(&response)) {
+                    response.body_mut().report_to(sample);
+                }
                 if let Some(changes) = changes {
                     headers::change(response.headers_mut(), &changes.response_headers);
                 }

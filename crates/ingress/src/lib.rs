@@ -40,6 +40,7 @@ mod pod_tls;
 mod pool;
 mod proxy_protocol;
 mod resolver;
+mod sample;
 pub mod stream;
 mod task;
 #[cfg(test)]

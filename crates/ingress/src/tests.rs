@@ -8,6 +8,7 @@ mod http;
 mod nginx;
 mod protocols;
 mod reload;
+mod samples;
 mod tls;
 mod tls_warnings;
 mod unusual;

@@ -26,7 +26,7 @@ mod quotes;
 mod renderer;
 pub mod sealed;
 mod sealed_secret;
-mod suggest;
+pub mod suggest;
 #[cfg(test)]
 mod tests;
 mod unfollowed;

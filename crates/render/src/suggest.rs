@@ -13,7 +13,7 @@ pub(super) fn nearest<'a>(wrong: &str, names: &'a [String]) -> Option<&'a str> {
 }
 
 /// The number of letters to add, drop, change or swap (Damerau and Levenshtein, neighbors only).
-pub(super) fn distance(a: &str, b: &str) -> usize {
+pub fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     let mut before: Vec<usize> = vec![0; b.len() + 1];
     let mut row: Vec<usize> = (0..=b.len()).collect();

@@ -6,6 +6,7 @@ use model::{CommitId, Quantity};
 use serde_json::Value;
 
 use super::{
+    canaries::traffic::ClientLoad,
     chat::Chat,
     manifest::{self, ObjectOptions},
     repository::Tree,
@@ -27,6 +28,7 @@ pub(super) struct Stage {
     pub(super) pulled: Option<CommitId>,
     /// The directory for new files, with a trailing `/`; empty for the repository root.
     pub(super) folder: String,
+    pub(super) load: ClientLoad,
 }
 
 pub(super) type CommandResult = Result<(), String>;
@@ -39,6 +41,7 @@ impl Stage {
             deployments: BTreeMap::new(),
             pulled: None,
             folder: String::new(),
+            load: ClientLoad::default(),
         }
     }
 

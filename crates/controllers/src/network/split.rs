@@ -50,12 +50,7 @@ impl Division {
                         .map(Settings::of)
                         .unwrap_or_default()
                         .tester_value;
-                    let new = Split {
-                        release: release.name.clone(),
-                        weight: release.status.weight,
-                        tester_value,
-                        pods: BTreeSet::new(),
-                    };
+                    let new = Split { tester_value, ..release.split() };
                     split.get_or_insert(new).pods.extend(own.iter().cloned());
                 }
                 withheld

@@ -10,14 +10,18 @@ pub(crate) mod resume;
 pub(crate) mod start;
 mod validation;
 
+use std::collections::BTreeSet;
+
 use canary::{Action, Phase, Release};
 use kinds::{CommitHold, RolloutState};
-use model::{Key, Object, Problem, Timestamp};
+use model::{Key, NodeName, Object, Problem, Timestamp};
 use state::{Origin, View};
 
 pub use self::request::{CanaryRequest, TRAILER};
 pub(crate) use self::validation::validate;
-use crate::{candidate::Candidate, freeze, health::health_summary, rollout};
+use crate::{
+    candidate::Candidate, freeze, health::health_summary, host_fault::FaultyNodes, rollout,
+};
 
 /// For the preview of a commit: the release that it would start.
 pub fn announcement(view: &View, candidate: &Candidate) -> Option<Problem> {
@@ -35,6 +39,16 @@ pub fn announcement(view: &View, candidate: &Candidate) -> Option<Problem> {
 pub fn freeze(view: &View, release: &Release, now: Timestamp) -> Option<CommitHold> {
     let keys = Vec::from_iter(release.members.iter().map(|member| member.deployment.clone()));
     freeze::covers(view, &release.commit.source, &keys, now)
+}
+
+/// The nodes that are not ready, or whose pods are not known to be reachable.
+pub fn faulty_nodes(view: &View) -> BTreeSet<NodeName> {
+    FaultyNodes::of(view).0
+}
+
+/// Whether the fault of a node explains why a workload lacks pods.
+pub fn waits_for_node(view: &View, workload: &Key, now: Timestamp) -> bool {
+    FaultyNodes::of(view).block(view, workload, now)
 }
 
 /// Why the rollout of a release's commit has failed, if it has.

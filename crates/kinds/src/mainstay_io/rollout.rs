@@ -38,6 +38,10 @@ pub struct CommitRollout {
     /// rollout. An automatic rollback does not change a workload that started a new image.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub started_images: BTreeMap<String, BTreeSet<String>>,
+    /// The ConfigMaps and Secrets of this commit that a ready pod may have read. An automatic
+    /// rollback does not remove the keys that were added to them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub used_configuration: BTreeSet<String>,
     /// The workloads that this commit scaled to zero before the rollout of an earlier commit had
     /// finished. That rollout still waits for them.
     #[serde(skip_serializing_if = "Vec::is_empty")]

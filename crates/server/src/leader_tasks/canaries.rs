@@ -1,16 +1,16 @@
 //! Collects the request counts and runs the checks of releases, while this server leads. The
 //! results go into each release's record, where its controller finds them.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use canary::{
     Release,
     analysis::Verdict,
     observation::{Check, PERIOD_SECONDS},
+    tally::{NodeReports, RequestTally},
 };
 use controllers::autoscaler::escaped;
 use futures_util::{StreamExt, future::join_all, stream};
-use kinds::canary::TrafficReport;
 use model::Key;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -25,19 +25,39 @@ const CHECKS_TOGETHER: usize = 16;
 
 /// Never returns.
 pub(crate) async fn run(backend: Arc<Backend>) {
+    let mut tallies = BTreeMap::<String, RequestTally>::new();
     loop {
         sleep(Duration::from_secs(PERIOD_SECONDS)).await;
         let view = backend.store.view();
-        let releases = Vec::from_iter(canary::active(&view).filter(|one| one.is_observed()));
-        if backend.store.is_leader() && !releases.is_empty() {
-            let nodes =
-                Vec::from_iter(probes::ask_agents(&backend, "/canaries").await.into_values());
-            join_all(releases.into_iter().map(|release| observe(&backend, release, &nodes))).await;
+        let releases =
+            canary::active(&view).filter(|one| one.is_observed() && backend.store.is_leader());
+        let releases = Vec::from_iter(releases);
+        let mut earlier = std::mem::take(&mut tallies);
+        if releases.is_empty() {
+            continue;
         }
+        let nodes = &NodeReports {
+            counts: probes::ask_agents(&backend, "/canaries").await,
+            faulty: delivery::canaries::faulty_nodes(&view),
+        };
+        let rounds = releases.into_iter().map(|release| {
+            let mut tally = earlier.remove(&release.name).unwrap_or_default();
+            let backend = &backend;
+            async move {
+                observe(backend, release, &mut tally, nodes).await;
+                (release.name.clone(), tally)
+            }
+        });
+        tallies.extend(join_all(rounds).await);
     }
 }
 
-async fn observe(backend: &Backend, release: &Release, nodes: &[TrafficReport]) {
+async fn observe(
+    backend: &Backend,
+    release: &Release,
+    tally: &mut RequestTally,
+    nodes: &NodeReports,
+) {
     let checks = stream::iter(release.checks(&backend.store.view()));
     let results = checks
         .map(|(key, check)| async move { (key, run_check(backend, check).await) })
@@ -52,7 +72,8 @@ async fn observe(backend: &Backend, release: &Release, nodes: &[TrafficReport]) 
         return;
     };
     let mut next = now.clone();
-    next.observe(&view, nodes, results);
+    tally.record(&view, &mut next, nodes);
+    next.record_checks(results);
     // After a conflict, the next round has the same counts.
     if next != *now
         && let Err(error) = backend.store.propose_all(vec![next.replace(record)]).await

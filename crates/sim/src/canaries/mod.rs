@@ -3,16 +3,17 @@
 mod invariants;
 #[cfg(test)]
 mod tests;
+pub(crate) mod traffic;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
-use canary::{Release, observation::PERIOD_SECONDS};
+use canary::Release;
 use k8s_openapi::api::{
     apps::v1::Deployment,
     core::v1::{ConfigMap, Pod},
     discovery::v1::EndpointSlice,
 };
-use kinds::canary::{Split, TrafficReport, stable_copy_name};
+use kinds::canary::{Split, stable_copy_name};
 use model::{Key, NodeName, Object};
 use state::{Expect, Op, Part, View};
 
@@ -22,12 +23,9 @@ use super::{
     world::World,
 };
 
-/// The requests for each Service between two rounds of observations.
-const REQUESTS: u64 = 1000;
-
 impl Stage {
     /// `canary promote|full|abort DEPLOYMENT`, `canary traffic TIME ERROR-PERCENT`,
-    /// `canary status`, `canary damage|repair|discard` for the records
+    /// `canary autoscale MEMORY-MIB`, `canary status`, `canary damage|repair|discard` for records
     pub(super) fn perform_canary(&mut self, words: &[&str]) -> CommandResult {
         let (view, now) = (self.world.view().ok_or("no leader")?, self.world.clocks().now);
         match words {
@@ -42,7 +40,10 @@ impl Stage {
                 };
                 self.world.write(canary::unreadable::records(&view).map(delete).collect())?;
             }
-            ["traffic", time, errors] => self.world.send_traffic(span(time)?, parse(errors)?),
+            ["traffic", time, errors] => {
+                self.load.send_requests(&mut self.world, span(time)?, parse(errors)?)
+            }
+            ["autoscale", mib] => self.load.autoscale(&mut self.world, parse(mib)?),
             [verb @ ("promote" | "full" | "abort"), name] => {
                 let (namespace, name) = manifest::split(name);
                 let mut release =
@@ -81,40 +82,6 @@ impl World {
             self.write(vec![Op::Put { object, expect: Expect::Any, part: Part::Main }])?;
         }
         Ok(())
-    }
-
-    /// Divides requests as the EndpointSlices say, and lets the leader observe them.
-    fn send_traffic(&mut self, time: Duration, error_percent: u64) {
-        let mut counts = [TrafficReport::new()];
-        for _ in 0..time.as_secs() / PERIOD_SECONDS {
-            self.run_until(self.now + Duration::from_secs(PERIOD_SECONDS));
-            let Some(view) = self.view() else { continue };
-            for (object, slice) in view.list::<EndpointSlice>(None) {
-                let Some((split, service)) =
-                    Split::of(slice).filter(|one| one.weight > 0).zip(object.controller())
-                else {
-                    continue;
-                };
-                let both = counts[0]
-                    .entry(Split::counter(
-                        &split.release,
-                        split.weight,
-                        &object.key().namespace,
-                        &service.name,
-                    ))
-                    .or_default();
-                for number in 0..REQUESTS {
-                    let is_canary = number * 100 / REQUESTS < split.weight.into();
-                    both[usize::from(is_canary)]
-                        .count(is_canary && number % 100 < error_percent, Duration::ZERO);
-                }
-            }
-            for (record, release) in canary::records(&view).filter(|(_, one)| one.is_observed()) {
-                let mut next = release.clone();
-                next.observe(&view, &counts, Vec::new());
-                drop(self.propose(vec![next.replace(record)]));
-            }
-        }
     }
 
     /// Stores the records on the status branch, in a cluster without a commit.

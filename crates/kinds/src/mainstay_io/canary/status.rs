@@ -48,7 +48,7 @@ pub enum CanaryPhase {
     /// Both versions are running.
     #[default]
     Progressing,
-    /// The new version has all traffic.
+    /// The new version has all traffic, or is replacing the last stable pods.
     Promoted,
     /// The stable version has all traffic.
     Aborted,

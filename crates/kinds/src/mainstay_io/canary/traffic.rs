@@ -38,6 +38,9 @@ pub struct Split {
     pub pods: BTreeSet<String>,
     /// The value of the header or cookie with which testers select the canary.
     pub tester_value: String,
+    /// Increases after a node was lost, so that requests from before then are counted apart.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub epoch: u64,
 }
 
 impl Split {
@@ -57,8 +60,12 @@ impl Split {
 
     /// The key in a [`TrafficReport`]. Each weight is counted apart: an outage of both versions
     /// during one step would otherwise weigh more on one of them.
-    pub fn counter(release: &str, weight: u8, namespace: &str, service: &str) -> String {
-        format!("{release}/{weight}/{namespace}/{service}")
+    pub fn counter(&self, namespace: &str, service: &str) -> String {
+        let Self { release, weight, epoch, .. } = self;
+        match epoch {
+            0 => format!("{release}/{weight}/{namespace}/{service}"),
+            _ => format!("{release}/{weight}/{namespace}/{service}/{epoch}"),
+        }
     }
 }
 
@@ -68,28 +75,77 @@ pub type TrafficReport = BTreeMap<String, [Traffic; 2]>;
 /// The number of latency buckets; the last one starts at 33 seconds.
 const BUCKETS: usize = 32;
 
+/// How a request has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestOutcome {
+    /// The client has the whole response, and its status is good.
+    Succeeded,
+    /// The status is a server error, or the response broke off or timed out.
+    Failed,
+    /// The status is a client error.
+    Rejected,
+    /// The client left before it had the whole response.
+    Canceled,
+}
+
 /// The requests that one version has served.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
     /// Those that failed.
     pub errors: u64,
+    /// Those that got a client error.
+    #[serde(default)]
+    pub rejected: u64,
+    /// Those whose client left.
+    #[serde(default)]
+    pub canceled: u64,
+    /// Those that have no outcome yet. Unlike the other numbers, this one also decreases.
+    #[serde(default)]
+    pub in_flight: u64,
     /// All of them, by the time until the response began: up to 1 ms, and then √2 times as long in
     /// each bucket.
     latency: [u64; BUCKETS],
 }
 
 impl Traffic {
-    /// Counts a request.
-    pub fn count(&mut self, is_error: bool, took: Duration) {
+    /// Counts a request whose response has begun, or that has ended without one.
+    pub fn count(&mut self, took: Duration) {
         let squared_ms = took.as_micros().saturating_pow(2) / 1_000_000;
         let bucket = squared_ms.checked_ilog2().map_or(0, |log| log as usize + 1);
         self.latency[bucket.min(BUCKETS - 1)] += 1;
-        self.errors += u64::from(is_error);
+    }
+
+    /// Records the outcome of a request that is counted.
+    pub fn record(&mut self, outcome: RequestOutcome) {
+        match outcome {
+            RequestOutcome::Succeeded => {}
+            RequestOutcome::Failed => self.errors += 1,
+            RequestOutcome::Rejected => self.rejected += 1,
+            RequestOutcome::Canceled => self.canceled += 1,
+        }
+    }
+
+    /// The increase since an earlier reading; `None` if the counting has started again.
+    pub fn increase_since(&self, earlier: &Self) -> Option<Self> {
+        let mut latency = self.latency;
+        for (count, before) in latency.iter_mut().zip(earlier.latency) {
+            *count = count.checked_sub(before)?;
+        }
+        Some(Self {
+            errors: self.errors.checked_sub(earlier.errors)?,
+            rejected: self.rejected.checked_sub(earlier.rejected)?,
+            canceled: self.canceled.checked_sub(earlier.canceled)?,
+            in_flight: self.in_flight,
+            latency,
+        })
     }
 
     /// Adds other counts.
     pub fn add(&mut self, other: &Self) {
         self.errors = self.errors.saturating_add(other.errors);
+        self.rejected = self.rejected.saturating_add(other.rejected);
+        self.canceled = self.canceled.saturating_add(other.canceled);
+        self.in_flight = self.in_flight.saturating_add(other.in_flight);
         self.latency
             .iter_mut()
             .zip(other.latency)
@@ -112,6 +168,10 @@ impl Traffic {
         let all = Some(self.requests()).filter(|all| *all > 0)?;
         bounds().find(|bound| self.slower_than(*bound) <= all / 10)
     }
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 fn bounds() -> impl Iterator<Item = f64> {
