@@ -85,6 +85,12 @@ async fn decide(
             ))
         })?;
         authorize(&view, &user, release)?;
+        if command.override_freeze
+            && command.action != CanaryVerb::Abort
+            && let Some(freeze) = api.backend.freeze_of(&view, release)
+        {
+            authorize_override(&view, &user, &freeze)?;
+        }
         let step = (release.name.clone(), release.status.step);
         if command.action != CanaryVerb::Abort && *meant.get_or_insert_with(|| step.clone()) != step
         {
@@ -117,6 +123,24 @@ fn authorize(view: &View, user: &User, release: &Release) -> Result<(), Failure>
         };
         authz::demand(view, user, "patch", &resource)
     })
+}
+
+/// Overriding a freeze needs the permission to end it.
+fn authorize_override(view: &View, user: &User, freeze: &str) -> Result<(), Failure> {
+    let thaw =
+        authz::Action { user, verb: "post", target: authz::Target::Path("/mainstay/v1/freeze") };
+    let freezes = ResourceInfo {
+        group: "mainstay.io".to_owned(),
+        resource: "freezes".to_owned(),
+        ..ResourceInfo::default()
+    };
+    if authz::may(view, &thaw) || authz::demand(view, user, "delete", &freezes).is_ok() {
+        return Ok(());
+    }
+    Err(Failure::forbidden(format!(
+        "user {:?} cannot override freeze {freeze:?}: ask someone who may run `mainstay thaw`",
+        user.name
+    )))
 }
 
 fn decided(

@@ -9,7 +9,9 @@ pub mod observation;
 pub mod progress;
 pub mod query;
 mod release;
+mod rollout;
 pub mod settings;
+pub mod sizing;
 pub mod tally;
 #[cfg(test)]
 mod tests;
@@ -23,6 +25,7 @@ pub use kinds::canary::{
 pub use self::release::{
     Member, RecordError, Release, active, changed, is_record, of_deployment, record_key, records,
 };
+pub use self::rollout::{PodRole, PodRoles, RolloutStage};
 
 /// The reason of a Deployment whose release is in progress.
 pub const IN_PROGRESS: &str = "Canary";

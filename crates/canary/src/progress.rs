@@ -1,10 +1,12 @@
 //! The state machine of a release.
 //!
 //! Each step waits for its pods, gets its weight, and ends after its time if the analysis has
-//! passed, or when a person says so. The promotion is a last step with all pods and all traffic.
+//! passed, or when a person says so. Then the new version is promoted.
+
+use std::collections::BTreeMap;
 
 use kinds::canary::CanaryDecision;
-use model::Timestamp;
+use model::{Key, Timestamp};
 
 use crate::{Action, Member, Phase, Release, analysis::Verdict, observation::Observations};
 
@@ -12,7 +14,7 @@ use crate::{Action, Member, Phase, Release, analysis::Verdict, observation::Obse
 const CLUSTER: &str = "mainstay";
 
 /// How long a version without traffic keeps its pods at least, so that they finish their requests.
-const DRAIN_SECONDS: u32 = 5;
+pub const DRAIN_SECONDS: u32 = 5;
 
 /// Maximum length of the reason for a decision.
 const REASON_CHARS_MAX: usize = 1000;
@@ -25,9 +27,12 @@ pub struct Facts<'a> {
     pub after: &'a dyn Fn(Timestamp, i64) -> Timestamp,
     /// How long pods may take to become available.
     pub deadline_seconds: i64,
-    /// How long the stable version keeps its pods after a promotion.
-    pub keep_seconds: u32,
-    /// Why a Deployment cannot continue: it is paused, or scaled to zero.
+    /// The stable ReplicaSets that lose all traffic with the promotion, and how long they then keep
+    /// their pods. The others are replaced in a rolling update.
+    pub standby_seconds: BTreeMap<Key, u32>,
+    /// The time from which the observations are those of this leader.
+    pub observed_from: Timestamp,
+    /// Why a Deployment cannot continue: it is paused, scaled to zero, or waits for a node.
     pub stopped: Option<String>,
     /// The pods that the step lacks.
     pub missing: Option<String>,
@@ -52,7 +57,7 @@ impl Release {
         }
         let since = self.since.take().unwrap_or(facts.now);
         match (&facts.stopped, &facts.missing, self.status.step_started_at) {
-            (Some(why), ..) => self.show(true, why.clone()),
+            (Some(why), ..) => self.pause(why.clone()),
             (None, Some(missing), _) => return self.await_pods(missing, since, facts),
             (None, None, Some(start)) => return self.continue_step(Timestamp(start), facts),
             (None, None, None) => self.start_step(facts),
@@ -67,13 +72,7 @@ impl Release {
         facts: &Facts<'_>,
     ) -> Option<Timestamp> {
         let deadline = (facts.after)(since, facts.deadline_seconds);
-        if deadline <= facts.now && self.status.steps.is_empty() {
-            // The stable version of a revert is not one to return to.
-            self.supersede(&format!(
-                "ended without {missing}: restart the pods to apply their configuration"
-            ));
-            return None;
-        } else if deadline <= facts.now {
+        if deadline <= facts.now {
             self.end(
                 Phase::Aborted,
                 CLUSTER,
@@ -83,7 +82,7 @@ impl Release {
             return None;
         }
         self.since = Some(since);
-        self.show(false, format!("waiting for {missing}"));
+        self.report(format!("waiting for {missing}"));
         Some(deadline)
     }
 
@@ -91,32 +90,33 @@ impl Release {
         if let Some(step) = self.status.steps.get(self.status.step) {
             (self.status.weight, self.status.step_started_at) = (step.weight, Some(facts.now.0));
             self.observed = Observations::default();
-            return self.show(false, "analyzing".to_owned());
+            return self.report("analyzing".to_owned());
         }
         let (by, reason) = match self.status.decisions.pop() {
             Some(last) => (last.by, last.reason),
             None => (CLUSTER.to_owned(), "the commit is deployed without canary steps".to_owned()),
         };
         self.end(Phase::Promoted, &by, &reason, facts.now);
-        self.keep_seconds = Some(facts.keep_seconds.max(DRAIN_SECONDS));
-        self.retired.extend(self.members.iter().map(Member::stable_key));
+        self.keep_seconds = facts.standby_seconds.values().copied().chain([DRAIN_SECONDS]).max();
+        self.retired.extend(facts.standby_seconds.keys().cloned());
     }
 
     fn continue_step(&mut self, start: Timestamp, facts: &Facts<'_>) -> Option<Timestamp> {
         let first = &self.members.first()?.deployment;
         let command = format!("`mainstay canary promote {} -n {}`", first.name, first.namespace);
         let seconds = self.status.steps.get(self.status.step)?.seconds;
-        let end = seconds.map(|seconds| (facts.after)(start, seconds.into()));
+        let end =
+            seconds.map(|seconds| (facts.after)(start, seconds.into()).max(facts.observed_from));
         match (end, &facts.freeze, &facts.verdict) {
-            (None, ..) => self.show(true, format!("waiting for {command}")),
-            (Some(end), ..) if end > facts.now => self.show(false, "analyzing".to_owned()),
+            (None, ..) => self.pause(format!("waiting for {command}")),
+            (Some(end), ..) if end > facts.now => self.report("analyzing".to_owned()),
             (_, Some((name, until)), _) => {
-                self.show(true, format!("blocked by freeze \"{name}\" until {until}"))
+                self.pause(format!("blocked by freeze \"{name}\" until {until}"))
             }
             (.., Verdict::Passed(evidence)) => self.finish_steps(1, CLUSTER, evidence, facts.now),
-            (.., Verdict::Pending(why)) => self.show(false, why.clone()),
+            (.., Verdict::Pending(why)) => self.report(why.clone()),
             (.., Verdict::Inconclusive(why) | Verdict::Failed(why)) => {
-                self.show(true, format!("{why}; {command} continues anyway"))
+                self.pause(format!("{why}; {command} continues anyway"))
             }
         }
         end.into_iter()
@@ -168,7 +168,7 @@ impl Release {
     pub fn supersede(&mut self, message: &str) {
         if self.status.phase == Phase::Progressing {
             (self.status.phase, self.status.weight) = (Phase::Superseded, 0);
-            self.show(false, message.to_owned());
+            self.report(message.to_owned());
         }
         self.deferred.extend(self.members.iter().flat_map(Member::copies));
         (self.members, self.since, self.keep_seconds) = (Vec::new(), None, Some(DRAIN_SECONDS));
@@ -177,7 +177,7 @@ impl Release {
     fn finish_steps(&mut self, count: usize, by: &str, reason: &str, now: Timestamp) {
         self.decide(Action::Advanced, by, reason, now);
         self.status.step += count;
-        self.show(false, "scaling up the new version".to_owned());
+        self.report("scaling up the new version".to_owned());
     }
 
     fn end(&mut self, phase: Phase, by: &str, reason: &str, now: Timestamp) {
@@ -200,12 +200,18 @@ impl Release {
             by: line(by),
             reason: line(reason),
         };
-        self.show(false, decision.to_string());
+        self.report(decision.to_string());
         self.status.decisions.push(decision);
         (self.status.step_started_at, self.since) = (None, None);
     }
 
-    fn show(&mut self, is_paused: bool, message: String) {
-        (self.status.paused, self.status.message) = (is_paused, message);
+    fn report(&mut self, message: String) {
+        self.status.paused = false;
+        self.status.message = message;
+    }
+
+    fn pause(&mut self, message: String) {
+        self.status.paused = true;
+        self.status.message = message;
     }
 }

@@ -44,6 +44,12 @@ pub struct Release {
     pub observed: Observations,
     /// Whether the record is from the previous cluster, and waits for the source's first commit.
     pub is_restored: bool,
+    /// Whether the pods that stay after the promotion were replaced, to end their connections.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_drained: bool,
+    /// The members that were aborted for the fault of another one, or before any step.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub blameless: BTreeSet<Key>,
 }
 
 /// One Deployment of a release.
@@ -104,6 +110,8 @@ impl Release {
             since: None,
             keep_seconds: None,
             deadline_seconds: None,
+            is_drained: false,
+            blameless: BTreeSet::new(),
             is_restored: false,
         }
     }
@@ -147,6 +155,11 @@ impl Release {
     /// Whether the stable version is still needed.
     pub fn is_unfinished(&self) -> bool {
         !self.members.is_empty() && self.status.phase != Phase::Promoted
+    }
+
+    /// Whether all steps have ended, and the promotion is next.
+    pub fn awaits_promotion(&self) -> bool {
+        self.status.phase == Phase::Progressing && self.status.step >= self.status.steps.len()
     }
 
     /// The file on the status branch from which a rebuilt cluster continues.

@@ -15,9 +15,10 @@ pub fn records(view: &View) -> impl Iterator<Item = &Object> {
 /// The record that holds a Deployment. It does not say which Deployments it has, so it holds each
 /// one whose status shows a release that no other record explains.
 pub fn holding<'a>(view: &'a View, deployment: &Object) -> Option<&'a Object> {
+    let record = records(view).next()?;
     let conditions = deployment.view::<Deployment>()?.status.as_ref()?.conditions.as_ref()?;
     conditions.iter().find(|one| one.reason.as_deref() == Some(IN_PROGRESS))?;
-    records(view).next().filter(|_| of_deployment(view, deployment.key()).is_none())
+    of_deployment(view, deployment.key()).is_none().then_some(record)
 }
 
 /// The Deployments that are held.

@@ -10,13 +10,16 @@ use kinds::replication::selects;
 use model::{Key, Object};
 use state::View;
 
-use crate::{Member, Phase, Release, Strategy, active, of_deployment, settings::Settings};
+use crate::{Member, Release, active, of_deployment};
 
 /// The annotation of a pod template that only its configuration tells from the stable version's.
 pub const CONFIG_REVISION: &str = "mainstay.io/config-revision";
 
 /// The label that separates the pods of one ReplicaSet from those of another.
 pub const HASH_LABEL: &str = "pod-template-hash";
+
+/// The annotation with the revision number of a Deployment and of its ReplicaSets.
+pub const REVISION: &str = "deployment.kubernetes.io/revision";
 
 /// The template of a Deployment's newest pods.
 pub fn template<'a>(
@@ -75,6 +78,23 @@ pub fn newest<'a>(view: &'a View, key: &Key) -> Option<&'a Object> {
         .map(|(object, _)| object)
 }
 
+/// The ReplicaSets of a Deployment, from the oldest revision to the newest.
+pub fn by_revision<'a>(view: &'a View, key: &Key) -> Vec<&'a Object> {
+    let mut sets = Vec::from_iter(replica_sets(view, key).map(|(set, _)| set));
+    sets.sort_by_key(|set| set.annotation(REVISION)?.parse::<u64>().ok());
+    sets
+}
+
+/// The Deployment of a ReplicaSet.
+pub fn owner(set: &Object) -> Option<Key> {
+    Some(Key::of::<Deployment>(&set.key().namespace, &set.controller()?.name))
+}
+
+/// The number of pods that a ReplicaSet asks for.
+pub fn size(set: &Object) -> i32 {
+    set.view::<ReplicaSet>().and_then(|set| set.spec.replicas).unwrap_or(1)
+}
+
 /// The number of available pods of a ReplicaSet that are going to stay.
 pub fn available(set: Option<&Object>) -> i32 {
     let count = |set: &ReplicaSet| set.status.as_ref()?.available_replicas.min(set.spec.replicas);
@@ -86,26 +106,13 @@ pub fn desired(deployment: &Object) -> i32 {
     deployment.view::<Deployment>().and_then(|one| one.spec.replicas).unwrap_or(1)
 }
 
-/// The number of pods that the new version needs for the current step. The stable version keeps
-/// its full size, so that an abort never waits for pods.
-pub fn canary_size(release: &Release, deployment: &Object) -> i32 {
-    let (status, desired) = (&release.status, desired(deployment));
-    match status.steps.get(status.step) {
-        _ if desired == 0 || status.phase == Phase::Aborted && release.keep_seconds.is_none() => 0,
-        Some(step) if status.strategy == Strategy::Canary => {
-            let share = desired.saturating_mul(step.weight.into()).saturating_add(99) / 100;
-            Settings::of(deployment).replicas.unwrap_or(share.max(1))
-        }
-        _ => desired,
-    }
-}
-
 /// The release that has retired a ReplicaSet, unless a later commit needs the ReplicaSet again.
 pub fn retired_by<'a>(view: &'a View, set: &Key) -> Option<&'a Release> {
     let release = active(view).find(|release| release.retired.contains(set))?;
-    let owner = Key::of::<Deployment>(&set.namespace, &view.object(set)?.controller()?.name);
-    let is_stable = of_deployment(view, &owner)
-        .is_some_and(|(later, member)| later.is_unfinished() && member.stable == set.name);
+    let owner = owner(view.object(set)?)?;
+    let is_stable = of_deployment(view, &owner).is_some_and(|(later, member)| {
+        member.stable == set.name && (later.is_unfinished() || !later.retired.contains(set))
+    });
     (!is_stable && newest(view, &owner).is_none_or(|newest| newest.key() != set)).then_some(release)
 }
 
@@ -114,21 +121,22 @@ pub fn services<'a>(
     view: &'a View,
     member: &'a Member,
 ) -> impl Iterator<Item = (&'a Object, &'a Service)> {
-    let deployment = view.object(&member.deployment).and_then(Object::view::<Deployment>);
-    let labels = deployment.and_then(|one| one.spec.template.metadata.as_ref()?.labels.as_ref());
-    view.list::<Service>(Some(&member.deployment.namespace))
+    view.object(&member.deployment).into_iter().flat_map(|deployment| selecting(view, deployment))
+}
+
+/// The Services that select the pods of a Deployment.
+pub fn selecting<'a>(
+    view: &'a View,
+    deployment: &'a Object,
+) -> impl Iterator<Item = (&'a Object, &'a Service)> {
+    let labels = deployment
+        .view::<Deployment>()
+        .and_then(|one| one.spec.template.metadata.as_ref()?.labels.as_ref());
+    view.list::<Service>(Some(&deployment.key().namespace))
         .filter(move |(_, service)| selects(service, labels))
 }
 
 /// The Service that leads only to the new version.
 pub fn preview_of(service: &Key) -> Key {
     Key::of::<Service>(&service.namespace, &format!("{:.55}-preview", service.name.as_str()))
-}
-
-/// Whether a pod belongs to a version that gets no traffic, so that its load says nothing.
-pub fn is_on_standby(view: &View, deployment: &Key, pod: &Object) -> bool {
-    of_deployment(view, deployment).is_some_and(|(release, member)| {
-        let is_stable = pod.controller().is_some_and(|set| set.name == member.stable);
-        release.status.weight == if is_stable { 100 } else { 0 }
-    })
 }

@@ -1,6 +1,6 @@
 //! Reads the revisions of workloads: their numbers, and the revision that a pod belongs to.
 
-pub use canary::versions::HASH_LABEL;
+pub use canary::versions::{HASH_LABEL, REVISION};
 use k8s_openapi::api::{
     apps::v1::{ControllerRevision, ReplicaSet},
     core::v1::PodTemplateSpec,
@@ -50,6 +50,3 @@ pub fn hash(revision: &ControllerRevision) -> &str {
 pub fn same_template(set: &ReplicaSet, template: &PodTemplateSpec) -> bool {
     canary::versions::has_template(set, template, &[])
 }
-
-/// The annotation with the number of a rollout.
-pub const REVISION: &str = "deployment.kubernetes.io/revision";

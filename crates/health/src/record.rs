@@ -2,7 +2,6 @@
 
 use canary::Release;
 use model::Object;
-use state::View;
 
 use crate::value::{Health, Shortfall};
 
@@ -28,8 +27,8 @@ fn canary_problem(object: &Object) -> Option<String> {
 
 /// The shortfall of a Deployment that such a record holds. The commit is not at fault, so it waits
 /// without a deadline, as for a paused release.
-pub(crate) fn hold(view: &View, deployment: &Object) -> Option<Shortfall> {
-    let record = canary::unreadable::holding(view, deployment)?.key();
+pub(crate) fn hold(record: &Object) -> Shortfall {
+    let record = record.key();
     let text = format!("is held because {record} cannot be read: see `mainstay status`");
-    Some(Shortfall { reason: canary::IN_PROGRESS.to_owned(), ..Shortfall::in_progress(text) })
+    Shortfall { reason: canary::IN_PROGRESS.to_owned(), ..Shortfall::in_progress(text) }
 }

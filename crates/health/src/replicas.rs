@@ -102,8 +102,10 @@ impl Replicas {
 
     fn of_conditions(conditions: impl Iterator<Item = Condition>) -> Self {
         let mut state = Self::default();
+        let mut was_aborted = false;
         for condition in conditions {
             match (condition.kind.as_str(), condition.status.as_str()) {
+                (canary::ABORTED, _) => was_aborted = true,
                 (WAITING, _) => state.waiting = Some(condition.message),
                 ("Available", "False") | (UNAVAILABLE, "True") => {
                     state.unavailable_since = condition.since;
@@ -115,6 +117,8 @@ impl Replicas {
                 _ => {}
             }
         }
+        // The release reports its abort. The condition is for kubectl, and may outlast the revert.
+        state.obstacle.take_if(|_| was_aborted);
         state
     }
 

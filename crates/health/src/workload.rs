@@ -1,5 +1,6 @@
 //! The health of a workload of any kind.
 
+use canary::RolloutStage;
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use model::{Object, Timestamp};
 use state::View;
@@ -26,18 +27,7 @@ pub fn shortfall(view: &View, object: &Object) -> Option<Shortfall> {
         Some(format!("pod {}: {}", pod.key().name, cause.sentence()))
     };
     match Replicas::of(object) {
-        Some(replicas) => match canary::of_deployment(view, object.key()) {
-            Some((one, _)) => {
-                release::shortfall(view, one, object, replicas.shortfall(cause), cause)
-            }
-            None => {
-                let own = replicas.shortfall(cause);
-                let unavailable_since = own.as_ref().and_then(|own| own.unavailable_since);
-                record::hold(view, object)
-                    .map(|hold| Shortfall { unavailable_since, ..hold })
-                    .or(own)
-            }
-        },
+        Some(replicas) => release::shortfall(view, object, replicas.shortfall(cause), cause),
         None => match object.view::<Job>() {
             Some(job) => job::shortfall(job, cause),
             None => of_pod(object.view()?),
@@ -84,13 +74,14 @@ pub(crate) fn with_pods(view: &View, object: &Object, own: Health) -> Health {
     if let Some(pod) = object.view::<Pod>() {
         return of_single_pod(pod, own);
     }
-    if let Some(Shortfall { text, .. }) = record::hold(view, object) {
-        let reason = record::UNREADABLE.to_owned();
-        return Health { settled: false, is_faulty: true, reason, message: text, ..own };
-    }
-    let own = match canary::of_deployment(view, object.key()) {
-        Some(_) => release::health(view, object, shortfall(view, object), own),
-        None => own,
+    let own = match RolloutStage::of(view, object) {
+        RolloutStage::Held(unreadable) => {
+            let reason = record::UNREADABLE.to_owned();
+            let message = record::hold(unreadable).text;
+            return Health { settled: false, is_faulty: true, reason, message, ..own };
+        }
+        RolloutStage::Ordinary | RolloutStage::Replacing(..) => own,
+        _ => release::health(view, object, shortfall(view, object), own),
     };
     let is_failed_job = own.is_faulty && object.key().is::<Job>();
     if own.settled || is_failed_job {

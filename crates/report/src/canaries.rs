@@ -1,6 +1,6 @@
 //! Canary and blue-green releases, with both versions side by side.
 
-use canary::{Member, Release, Version, versions};
+use canary::{Member, Release, RolloutStage, Version, versions};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use kinds::canary::CanaryStatus;
 use model::Object;
@@ -102,16 +102,23 @@ impl CanaryReport {
     }
 }
 
+/// The new version's percentage of the traffic. In a rolling update, it follows from the pods.
+fn canary_share(view: &View, release: &Release, member: &Member) -> u8 {
+    let RolloutStage::Replacing(..) = RolloutStage::of_member(release, member) else {
+        return release.status.weight;
+    };
+    let new = versions::available(versions::newest(view, &member.deployment));
+    let all = new + versions::available(view.object(&member.stable_key()));
+    (100 * new).checked_div(all).and_then(|share| share.try_into().ok()).unwrap_or(100)
+}
+
 fn version(view: &View, release: &Release, member: &Member, version: Version) -> VersionReport {
+    let share = canary_share(view, release, member);
     let (set, commit, weight) = match version {
-        Version::Stable => (
-            view.object(&member.stable_key()),
-            &member.stable_commit,
-            100_u8.saturating_sub(release.status.weight),
-        ),
-        Version::Canary => {
-            (versions::newest(view, &member.deployment), &release.commit.id, release.status.weight)
+        Version::Stable => {
+            (view.object(&member.stable_key()), &member.stable_commit, 100_u8.saturating_sub(share))
         }
+        Version::Canary => (versions::newest(view, &member.deployment), &release.commit.id, share),
     };
     let spec = set.and_then(Object::view::<ReplicaSet>).map(|set| &set.spec);
     let pod = spec.and_then(|spec| spec.template.as_ref()?.spec.as_ref());

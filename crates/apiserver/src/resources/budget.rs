@@ -37,7 +37,8 @@ pub(super) fn spend(view: &View, pod: &Object, now: Timestamp) -> Result<Option<
         return Err(Failure::internal(text));
     }
     let status = budget.status.clone().unwrap_or_default();
-    if is_spared(budget, &status, pod) {
+    let role = canary::PodRoles::in_namespace(view, &pod.key().namespace).of(pod);
+    if !role.is_replica() || is_spared(budget, &status, pod) {
         return Ok(None);
     }
     let name = &object.key().name;

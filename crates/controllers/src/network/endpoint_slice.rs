@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use canary::PodRoles;
 use controller_core::{Controller, Inputs, ReconcileResult, pods};
 use k8s_openapi::{
     api::{
@@ -59,10 +60,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 
 /// The Services whose endpoints may change with a pod, or with its release.
 pub(super) fn services_of_pod(change: &Change, view: &View) -> BTreeSet<Key> {
-    if canary::is_record(&change.key) {
-        let namespaces = BTreeSet::from_iter(
-            canary::changed(change, view).into_iter().map(|key| key.namespace.clone()),
-        );
+    if let Some(namespaces) = PodRoles::changed_namespaces(change, view) {
         let services = namespaces
             .iter()
             .flat_map(|name| view.of_kind(&GroupKind::of::<Service>(), Some(name)));
@@ -163,7 +161,12 @@ pub(super) fn wanted(
         let Some(address) = addresses(pod).find(is_of_family) else { continue };
         let mut endpoint = endpoint(view, key, spec, object, pod, address);
         if division.withheld.contains(object.key().name.as_str()) {
-            endpoint.conditions.get_or_insert_default().ready = Some(false);
+            let conditions = endpoint.conditions.get_or_insert_default();
+            conditions.ready = Some(false);
+            // Without a ready pod, proxies would use one that still serves while it terminates.
+            if object.is_terminating() {
+                conditions.serving = Some(false);
+            }
         }
         let of_ports = wanted.entry(ports(spec, pod)).or_default();
         of_ports.insert(object.key().name.to_string(), endpoint);

@@ -1,5 +1,6 @@
 //! The status of a Deployment: counts, conditions, and progress with its deadline.
 
+use canary::{PodRole, RolloutStage};
 use controller_core::{Inputs, condition::WAITING};
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus, ReplicaSetStatus};
 use model::Timestamp;
@@ -88,19 +89,38 @@ pub(super) fn note_pause(rollout: &mut Rollout<'_>) {
 }
 
 /// Suspends the progress deadline during a release, which has its own, and starts it again after.
-pub(super) fn note_release(rollout: &mut Rollout<'_>, is_released: bool) {
-    let was = get(&rollout.status, PROGRESSING)
-        .is_some_and(|c| c.reason.as_deref() == Some(canary::IN_PROGRESS));
-    let says = match (was, is_released) {
-        (false, true) => progressing(
-            "True",
-            canary::IN_PROGRESS,
-            "A canary or blue-green release is in progress.".to_owned(),
-        ),
-        (true, false) => progressing("True", "CanaryEnded", "The release has ended.".to_owned()),
+/// An abort has the only reason for which `kubectl rollout status` fails.
+pub(super) fn note_release(rollout: &mut Rollout<'_>) {
+    let Rollout { status, stage, inputs, .. } = rollout;
+    let was_released = status
+        .conditions
+        .iter()
+        .flatten()
+        .any(|one| one.reason.as_deref() == Some(canary::IN_PROGRESS));
+    let says = match stage {
+        RolloutStage::Held(_) => return,
+        RolloutStage::Aborted(..) => {
+            let message = "The release was aborted: see `mainstay canary status`.".to_owned();
+            set(status, progressing("False", TIMED_OUT, message.clone()), inputs.now);
+            let says = ConditionFields {
+                kind: canary::ABORTED,
+                status: "True",
+                reason: canary::IN_PROGRESS,
+                message,
+            };
+            return set(status, says, inputs.now);
+        }
+        RolloutStage::Testing(..) | RolloutStage::Switched(..) => {
+            let message = "A canary or blue-green release is in progress.".to_owned();
+            progressing("True", canary::IN_PROGRESS, message)
+        }
+        _ if was_released => {
+            progressing("True", "CanaryEnded", "The release has ended.".to_owned())
+        }
         _ => return,
     };
-    set(&mut rollout.status, says, rollout.inputs.now);
+    remove(status, canary::ABORTED);
+    set(status, says, inputs.now);
 }
 
 /// Writes the reason why the rollout waits, or removes it; returns whether the condition changed.
@@ -121,9 +141,11 @@ pub(super) fn note_wait(rollout: &mut Rollout<'_>, why: Option<&str>) -> bool {
 /// Writes the condition that a ReplicaSet with the template existed already. It replaces the
 /// timeout of another ReplicaSet, which would count as the failure of a rollback.
 pub(super) fn note_found(rollout: &mut Rollout<'_>, name: &str) {
+    let is_aborted = matches!(rollout.stage, RolloutStage::Aborted(..));
     let is_stale = |condition: &DeploymentCondition| {
         let own = format!("ReplicaSet {name:?}");
-        condition.reason.as_deref() == Some(TIMED_OUT)
+        !is_aborted
+            && condition.reason.as_deref() == Some(TIMED_OUT)
             && condition.message.as_ref().is_some_and(|message| !message.starts_with(&own))
     };
     if deadline(rollout).is_some() && get(&rollout.status, PROGRESSING).is_none_or(is_stale) {
@@ -135,7 +157,7 @@ pub(super) fn note_found(rollout: &mut Rollout<'_>, name: &str) {
 
 /// Writes the condition that the ReplicaSet of the template was created.
 pub(super) fn note_created(rollout: &mut Rollout<'_>, name: &str) {
-    if deadline(rollout).is_some() {
+    if deadline(rollout).is_some() && !matches!(rollout.stage, RolloutStage::Testing(..)) {
         let message = format!("Created new replica set {name:?}");
         let says = progressing("True", "NewReplicaSetCreated", message);
         set(&mut rollout.status, says, rollout.inputs.now);
@@ -175,23 +197,34 @@ fn expiry(condition: &DeploymentCondition, seconds: i64, inputs: &Inputs<'_>) ->
     Some(inputs.after_leader(Timestamp::from(condition.last_update_time.as_ref()?), seconds))
 }
 
-/// The status with the counts of the ReplicaSets, and whether enough pods are available.
+/// The status with the counts of the ReplicaSets, and whether enough pods are available. Pods
+/// without traffic are neither ready nor available.
 fn counted(rollout: &Rollout<'_>) -> DeploymentStatus {
+    let serving = || rollout.sets.iter().filter(|set| rollout.role(set).gets_traffic());
     let sum = |field: fn(&ReplicaSetStatus) -> i32| -> i32 {
-        rollout.sets.iter().map(|s| field(&s.counts())).sum()
+        serving().map(|set| field(&set.counts())).sum()
     };
+    // Clients take a rollout for complete when all replicas are updated.
+    let replicas = rollout.sets.iter().map(|set| match (rollout.stage, rollout.role(set)) {
+        (RolloutStage::Switched(..), PodRole::Standby) => 0,
+        (RolloutStage::Testing(_, member), _) if set.name() == member.stable => {
+            set.counts().replicas.max(set.size())
+        }
+        _ => set.counts().replicas,
+    });
+    let terminating = rollout.sets.iter().filter_map(|set| set.counts().terminating_replicas);
     let present = |n: i32| (n != 0).then_some(n);
     let available = sum(|s| s.available_replicas.unwrap_or(0));
-    let wanted: i32 = rollout.sets.iter().map(Set::size).sum();
+    let wanted: i32 = serving().map(Set::size).sum();
     let updated = rollout.new.map_or(0, |i| rollout.sets[i].counts().replicas);
     let mut status = DeploymentStatus {
         observed_generation: rollout.deployment.metadata.generation,
-        replicas: present(sum(|s| s.replicas)),
+        replicas: present(replicas.sum()),
         updated_replicas: present(updated),
         ready_replicas: present(sum(|s| s.ready_replicas.unwrap_or(0))),
         available_replicas: present(available),
         unavailable_replicas: present((wanted - available).max(0)),
-        terminating_replicas: Some(sum(|s| s.terminating_replicas.unwrap_or(0))),
+        terminating_replicas: Some(terminating.sum()),
         collision_count: rollout.status.collision_count,
         conditions: rollout.status.conditions.clone(),
     };

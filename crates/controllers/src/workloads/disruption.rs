@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use canary::PodRoles;
 use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch, condition, pods};
 use k8s_openapi::{
     api::{
@@ -39,6 +40,11 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let key = &change.key;
     if key.is::<PodDisruptionBudget>() {
         return controller_core::still(key, view);
+    }
+    if let Some(namespaces) = PodRoles::changed_namespaces(change, view) {
+        let budgets =
+            namespaces.iter().flat_map(|name| view.list::<PodDisruptionBudget>(Some(name)));
+        return budgets.map(|(budget, _)| budget.key().clone()).collect();
     }
     let budgets = || view.list::<PodDisruptionBudget>(Some(&key.namespace));
     let versions = || [&change.old, &change.new].into_iter().flatten();
@@ -139,7 +145,11 @@ fn tally(view: &View, object: &Object, budget: &PodDisruptionBudget, now: Timest
     let guarded: Vec<(&Object, &Pod)> = match selector(budget) {
         Some(selector) => {
             let pods = view.list::<Pod>(Some(&object.key().namespace));
-            pods.filter(|(o, _)| selector.matches(o.meta().labels.as_ref())).collect()
+            let roles = PodRoles::in_namespace(view, &object.key().namespace);
+            pods.filter(|(pod, _)| {
+                selector.matches(pod.meta().labels.as_ref()) && roles.of(pod).is_replica()
+            })
+            .collect()
         }
         None => Vec::new(),
     };

@@ -12,7 +12,7 @@ mod validation;
 
 use std::collections::BTreeSet;
 
-use canary::{Action, Phase, Release};
+use canary::{Action, Phase, Release, sizing::CanarySizing, versions};
 use kinds::{CommitHold, RolloutState};
 use model::{Key, NodeName, Object, Problem, Timestamp};
 use state::{Origin, View};
@@ -100,7 +100,10 @@ pub(crate) fn lets_start(view: &View, key: &Key, waiter: &Object) -> bool {
     };
     canary::of_deployment(view, key).is_some_and(|(release, _)| {
         release.status.phase == Phase::Progressing
-            && canary::versions::available(canary::versions::newest(view, key)) > 0
+            && view.object(key).is_some_and(|deployment| {
+                let required = CanarySizing::new(view, release, deployment).required();
+                versions::available(versions::newest(view, key)) >= required.min(1)
+            })
             && release.members.iter().filter_map(|one| view.object(&one.deployment)).any(needs)
     })
 }

@@ -46,10 +46,7 @@ fn transition(view: &View, earlier: &Release, later: &Release) -> Result<(), &'s
     require(old.phase == Phase::Progressing || old == new, "it changed after its end")?;
     require(new.phase != Phase::Aborted || new.weight == 0, "an aborted version has traffic")?;
     let mut deployments = earlier.members.iter().filter_map(|one| view.object(&one.deployment));
-    let has_pods = deployments.all(|one| {
-        versions::available(versions::newest(view, one.key()))
-            >= versions::canary_size(earlier, one)
-    });
+    let has_pods = deployments.all(|one| !canary::sizing::lacks_pods(view, earlier, one));
     require(
         new.weight <= old.weight || has_pods,
         "the weight rose before the pods were available",

@@ -13,6 +13,7 @@ mod query;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use canary::{PodRoles, settings::Settings};
 use controller_core::{batch::Batch, pods};
 use k8s_openapi::{
     api::{
@@ -80,7 +81,7 @@ pub fn nodes(view: &View) -> BTreeSet<NodeName> {
         metrics.into_iter().any(|m| m.resource.is_some() || m.container_resource.is_some())
     });
     let workloads = measured.filter_map(|(object, _)| Workload::of(view, object).ok());
-    let pods = workloads.flat_map(|workload| workload.pods);
+    let pods = workloads.flat_map(|workload| workload.pods.into_iter().chain(workload.canary_pods));
     pods.filter_map(|(_, pod)| pods::node(pod).map(NodeName::new)).collect()
 }
 
@@ -143,6 +144,8 @@ struct Workload<'a> {
     object: &'a Object,
     replicas: i32,
     pods: Vec<(&'a Object, &'a Pod)>,
+    /// The pods of a canary that has traffic. They come on top of `replicas`.
+    canary_pods: Vec<(&'a Object, &'a Pod)>,
 }
 
 impl<'a> Workload<'a> {
@@ -158,8 +161,23 @@ impl<'a> Workload<'a> {
         let pods = view.list::<Pod>(Some(&key.namespace));
         let own = pods.filter(|(pod, _)| selector.matches(pod.meta().labels.as_ref()));
         let replicas = spec["replicas"].as_i64().and_then(|n| i32::try_from(n).ok()).unwrap_or(1);
-        let own = own.filter(|(pod, _)| !canary::versions::is_on_standby(view, object.key(), pod));
-        Ok(Self { object, replicas, pods: own.collect() })
+        let roles = PodRoles::in_workload(view, &key);
+        let (pods, canary_pods) = own
+            .filter(|(pod, _)| roles.of(pod).gets_traffic())
+            .partition(|(pod, _)| roles.of(pod).is_replica());
+        Ok(Self { object, replicas, pods, canary_pods })
+    }
+
+    /// The workload as if all replicas had the load of its canary; `None` without a canary that
+    /// grows with the replicas.
+    fn as_promoted(&self) -> Option<Self> {
+        let count = usize::try_from(self.replicas).ok()?.min(self.pods.len());
+        let pods = Vec::from_iter(self.canary_pods.iter().copied().cycle().take(count));
+        (!pods.is_empty() && Settings::of(self.object).replicas.is_none()).then(|| Self {
+            pods,
+            canary_pods: Vec::new(),
+            ..*self
+        })
     }
 
     fn ready(&self) -> usize {
@@ -296,7 +314,7 @@ impl Evaluation<'_> {
         }
         let metrics = spec.metrics.iter().flatten();
         let found: Vec<(&MetricSpec, Result<Proposal, Silence>)> =
-            metrics.map(|metric| (metric, self.measure(metric, workload))).collect();
+            metrics.map(|metric| (metric, self.measure_versions(metric, workload))).collect();
         let seen = found.iter().filter_map(|(metric, found)| {
             let current = found.as_ref().ok()?.current.clone();
             model::read(&as_seen(metric, &current)?).ok()
@@ -391,6 +409,23 @@ impl Evaluation<'_> {
             up: tolerance_of(behavior.and_then(|behavior| behavior.scale_up.as_ref())),
             down: tolerance_of(behavior.and_then(|behavior| behavior.scale_down.as_ref())),
         }
+    }
+
+    /// During a canary, the busier version decides. The replicas never decrease, because an abort
+    /// returns all load to the stable pods.
+    fn measure_versions(
+        &self,
+        metric: &MetricSpec,
+        workload: &Workload<'_>,
+    ) -> Result<Proposal, Silence> {
+        let stable = self.measure(metric, workload)?;
+        if workload.canary_pods.is_empty() {
+            return Ok(stable);
+        }
+        let canary =
+            workload.as_promoted().and_then(|promoted| self.measure(metric, &promoted).ok());
+        let busier = canary.filter(|canary| canary.replicas > stable.replicas).unwrap_or(stable);
+        Ok(Proposal { replicas: busier.replicas.max(workload.replicas), ..busier })
     }
 
     fn measure(&self, metric: &MetricSpec, workload: &Workload<'_>) -> Result<Proposal, Silence> {

@@ -12,6 +12,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use canary::{PodRole, PodRoles, RolloutStage};
 use controller_core::{
     Controller, Inputs, ReconcileResult,
     batch::{Batch, controlled_by},
@@ -118,6 +119,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     }
     let mut rollout = Rollout::new(view, object, deployment, inputs);
     let held = rollout.held().filter(|_| !rollout.goes_on(inputs.survivors));
+    status::note_release(&mut rollout);
     let progress = match &held {
         Some(_) => rollout.wait(),
         None => rollout.step(),
@@ -193,6 +195,8 @@ pub(super) struct Rollout<'a> {
     template: Cow<'a, PodTemplateSpec>,
     /// The size with which a release creates their ReplicaSet.
     first_size: Option<i32>,
+    pub(super) stage: RolloutStage<'a>,
+    roles: PodRoles<'a>,
     pub(super) status: DeploymentStatus,
     /// Every ReplicaSet of the Deployment, oldest first.
     pub(super) sets: Vec<Set<'a>>,
@@ -226,6 +230,8 @@ impl<'a> Rollout<'a> {
             deployment,
             template,
             first_size: None,
+            stage: RolloutStage::of(view, object),
+            roles: PodRoles::in_workload(view, object.key()),
             status,
             sets,
             new,
@@ -237,6 +243,10 @@ impl<'a> Rollout<'a> {
 
     pub(super) fn desired(&self) -> i32 {
         self.deployment.spec.replicas.unwrap_or(1)
+    }
+
+    pub(super) fn role(&self, set: &Set<'_>) -> PodRole<'a> {
+        set.object.map_or(PodRole::Replica, |set| self.roles.of(set))
     }
 
     fn is_recreate(&self) -> bool {

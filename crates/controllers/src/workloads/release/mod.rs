@@ -3,23 +3,16 @@
 //! In: the records that `delivery` stores with a commit. Out: their next states, which the
 //! controllers of Deployments and EndpointSlices follow. The crate `canary` has the state machine.
 
+mod facts;
 mod helpers;
 
 use std::collections::BTreeSet;
 
-use canary::{
-    Action, Member, Phase, Release, Strategy,
-    analysis::{self, Verdict},
-    progress::Facts,
-    settings::Settings,
-    versions,
-};
+use canary::{Action, Member, Phase, Release, RolloutStage, progress::DRAIN_SECONDS, versions};
 use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
-use delivery::canaries;
 use k8s_openapi::api::{
-    apps::v1::Deployment,
     coordination::v1::Lease,
-    core::v1::{Event, Node},
+    core::v1::{Event, Node, Pod},
 };
 use kinds::Commit;
 use model::{Key, Object, Timestamp};
@@ -47,13 +40,12 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
         release.status.deployments.iter().any(|name| name.split('/').next() == Some(&key.namespace))
     };
     let concerned = canary::records(view).filter(|(record, release)| {
-        key.namespace.is_empty() || record.key() == key || is_last_step(release) || is_near(release)
+        key.namespace.is_empty()
+            || record.key() == key
+            || release.awaits_promotion()
+            || is_near(release)
     });
     concerned.map(|(record, _)| record.key().clone()).collect()
-}
-
-fn is_last_step(Release { status, .. }: &Release) -> bool {
-    status.phase == Phase::Progressing && status.step >= status.steps.len()
 }
 
 fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
@@ -80,9 +72,16 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
         next.supersede("ended, because its stable version was deleted");
     }
     let after = |since, seconds| inputs.after_leader(since, seconds);
-    let wake_at = next.advance(&facts(view, release, inputs, &after));
+    let mut wake_at = next.advance(&facts::gather(view, release, inputs, &after));
+    if release.status.phase == Phase::Progressing && next.status.phase == Phase::Aborted {
+        next.blameless = facts::blameless(view, release);
+    }
     let mut commands =
         if next == *release { publish(view, release) } else { vec![next.replace(record)] };
+    match drain_at(release, inputs).filter(|_| commands.is_empty()) {
+        Some(at) if at <= inputs.now => commands = replace_standby_pods(view, record, release),
+        at => wake_at = wake_at.into_iter().chain(at).min(),
+    }
     if commands.is_empty() {
         commands = helpers::sync(view, release);
     }
@@ -93,45 +92,26 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     ReconcileResult { commands, wake_at, ..ReconcileResult::default() }
 }
 
-fn facts<'a>(
-    view: &View,
-    release: &Release,
-    inputs: &Inputs<'_>,
-    after: &'a dyn Fn(Timestamp, i64) -> Timestamp,
-) -> Facts<'a> {
-    let deployments =
-        || release.members.iter().filter_map(|member| view.object(&member.deployment));
-    let stopped = |object: &Object| match &object.view::<Deployment>()?.spec {
-        spec if spec.paused == Some(true) => Some(format!("{} is paused", object.key())),
-        spec => (spec.replicas == Some(0)).then(|| format!("{} is scaled to zero", object.key())),
-    };
-    let is_short = |one: &&Object| {
-        versions::available(versions::newest(view, one.key())) < versions::canary_size(release, one)
-    };
-    let others = || {
-        Some(is_last_step(release).then(|| canaries::unready_workload(view, release))??.to_string())
-    };
-    let usual_keep_seconds = if release.status.strategy == Strategy::BlueGreen { 600 } else { 30 };
-    Facts {
-        now: inputs.now,
-        after,
-        deadline_seconds: release.deadline_seconds.unwrap_or(inputs.timing.commit_deadline_seconds),
-        keep_seconds: deployments()
-            .filter_map(|one| Settings::of(one).keep_seconds)
-            .max()
-            .unwrap_or(usual_keep_seconds),
-        stopped: deployments().find_map(stopped),
-        missing: deployments()
-            .find(is_short)
-            .map(|one| format!("the new pods of {}/{}", one.key().namespace, one.key().name))
-            .or_else(others),
-        freeze: canaries::freeze(view, release, inputs.now)
-            .map(|hold| (hold.freeze, Timestamp(hold.until_at))),
-        verdict: match canaries::failure(view, release) {
-            Some(_) => Verdict::Failed("the rollout of the commit failed".to_owned()),
-            None => analysis::of_release(view, release),
-        },
-    }
+/// When the pods that stay after a promotion must end their connections.
+fn drain_at(release: &Release, inputs: &Inputs<'_>) -> Option<Timestamp> {
+    let is_due = release.keep_seconds > Some(DRAIN_SECONDS) && !release.is_drained;
+    release.since.filter(|_| is_due).map(|since| inputs.after_leader(since, DRAIN_SECONDS.into()))
+}
+
+/// Weights steer only new connections. A pod that terminates closes the others without losing a
+/// request, and its successor gets none.
+fn replace_standby_pods(view: &View, record: &Object, release: &Release) -> Vec<Command> {
+    let mut batch = Batch::default();
+    batch.replace(record, &Release { is_drained: true, ..release.clone() }.to_object().value());
+    retired_pods(view, release).for_each(|pod| batch.delete(pod));
+    batch.into_commands()
+}
+
+/// The pods of the versions that a release has retired, unless they are terminating.
+fn retired_pods<'a>(view: &'a View, release: &'a Release) -> impl Iterator<Item = &'a Object> {
+    let sets = release.retired.iter().filter(|set| versions::retired_by(view, set).is_some());
+    let owned = sets.filter_map(|set| view.object(set)).flat_map(|set| view.owned_by(set.uid()));
+    owned.filter(|one| one.key().is::<Pod>() && !one.is_terminating())
 }
 
 /// Copies the status to the commit, and reports new decisions in events and in the commit's note.
@@ -170,14 +150,11 @@ fn publish(view: &View, release: &Release) -> Vec<Command> {
 
 /// Whether only one version has pods that could get traffic.
 fn is_over(view: &View, release: &Release) -> bool {
-    let mut retired = release
-        .retired
-        .iter()
-        .filter(|set| versions::retired_by(view, set).is_some())
-        .filter_map(|set| view.object(set));
+    let mut stages = release.members.iter().map(|member| RolloutStage::of_member(release, member));
     !release.is_unfinished()
         && release.keep_seconds.is_none()
-        && retired.all(|set| view.owned_by(set.uid()).all(Object::is_terminating))
+        && retired_pods(view, release).next().is_none()
+        && !stages.any(|stage| stage.has_pods_to_replace(view))
 }
 
 /// The objects that were kept for the stable version, unless Git or another release has them.
