@@ -32,6 +32,9 @@ use crate::{Capabilities, failure::Failure, support::on_new_thread};
 /// The chart's directory within the working directory.
 pub(crate) const CHART_DIRECTORY: &str = "chart";
 
+/// The directory of the chart's outline, which is rendered with its `crds/`.
+pub(crate) const OUTLINE_DIRECTORY: &str = "outline";
+
 /// Maximum number of runs that end with kinds that the endpoint does not serve.
 const ATTEMPTS_MAX: usize = 3;
 
@@ -66,6 +69,8 @@ pub(crate) struct Runner<'a> {
     pub(crate) processes: &'a Semaphore,
     pub(crate) cancellation: &'a CancellationToken,
     pub(crate) directory: &'a Path,
+    /// One of the two directories in it.
+    pub(crate) chart: &'static str,
     pub(crate) capabilities: Capabilities,
     /// The number of runs so far.
     pub(crate) runs: usize,
@@ -97,8 +102,9 @@ impl Runner<'_> {
         let (program, release) = (self.helm.locate()?, lookups.release);
         self.runs += 1;
         let namespace = format!("--namespace={}", release.namespace);
-        let mut arguments = vec!["template", &release.name, CHART_DIRECTORY, &namespace];
-        arguments.extend(["--values=-", "--include-crds", "--dry-run=server", "--take-ownership"]);
+        let mut arguments = vec!["template", &release.name, self.chart, &namespace];
+        arguments.extend(["--values=-", "--dry-run=server", "--take-ownership"]);
+        arguments.extend((self.chart == OUTLINE_DIRECTORY).then_some("--include-crds"));
         arguments.extend(["--disable-openapi-validation", "--qps=100000", "--burst-limit=100000"]);
         // Without it, Helm 3 has built-in capabilities.
         arguments.extend(program.is_version_3.then_some("--validate"));

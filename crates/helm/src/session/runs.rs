@@ -11,8 +11,9 @@ use super::{
     rendering::{Prepared, Rendering},
 };
 use crate::{
+    failure::Failure,
     output::{self, Document, parse},
-    run::{Lookups, Observed, RunError, Runner},
+    run::{CHART_DIRECTORY, Lookups, OUTLINE_DIRECTORY, Observed, RunError, Runner},
     support::in_parallel,
     values::{self, Mask, ReleaseValues},
 };
@@ -59,7 +60,7 @@ impl Confidential {
 
 impl Rendering<'_, '_> {
     /// Helm fails if the server lacks a kind in the output, so it is given those in `crds/` at
-    /// once, as in an installation. That is corrected if the values disable their dependency.
+    /// once, as in an installation.
     pub(super) fn run_helm(
         &self,
         prepared: &Prepared,
@@ -67,16 +68,30 @@ impl Rendering<'_, '_> {
         is_rotation: bool,
         lookups: &mut BTreeMap<Key, u64>,
     ) -> Result<Runs, RenderError> {
-        let includes_crds = self.release.options.include_crds == Some(true);
-        let mut kinds = if includes_crds { prepared.chart.defined_kinds() } else { Vec::new() };
-        kinds.retain(|kind| !self.session.capabilities.has(kind));
-        let runs = self.compare_runs(prepared, &kinds, values, is_rotation, lookups)?;
-        let assumed = kinds.len();
-        kinds.retain(|kind| runs.first.iter().any(|document| defines(document, kind)));
-        if kinds.len() == assumed {
-            return Ok(runs);
-        }
-        self.compare_runs(prepared, &kinds, values, is_rotation, lookups)
+        let mut definitions = self.read_definitions(prepared, values)?;
+        let warnings = parse::select(&mut definitions, &self.release.options);
+        let mut runs = self.compare_runs(prepared, &definitions, values, is_rotation, lookups)?;
+        runs.warnings.splice(..0, warnings);
+        Ok(runs)
+    }
+
+    /// The objects in the `crds/` of the chart, and of the dependencies that the values enable.
+    fn read_definitions(
+        &self,
+        prepared: &Prepared,
+        values: &ReleaseValues<'_>,
+    ) -> Result<Vec<Document>, RenderError> {
+        let outline =
+            prepared.chart.outline().filter(|_| self.release.options.include_crds != Some(false));
+        let Some(outline) = outline else { return Ok(Vec::new()) };
+        outline.write(&prepared.directory.path().join(OUTLINE_DIRECTORY)).map_err(Failure::from)?;
+        let mut runner = Runner { chart: OUTLINE_DIRECTORY, ..self.runner(prepared, &[]) };
+        let (result, observed) = self.run_once(&mut runner, prepared, values, self.mask(), false);
+        let confidential = self.confidential(values, &observed);
+        let expanded = prepared.chart.expand_outline(&confidential.printed(result)?);
+        expanded
+            .and_then(|text| parse::parse(&text))
+            .map_err(|message| confidential.rejection(&message))
     }
 
     /// Two runs with the same input, and between them one with placeholders, so that a field with
@@ -84,12 +99,13 @@ impl Rendering<'_, '_> {
     fn compare_runs(
         &self,
         prepared: &Prepared,
-        kinds: &[String],
+        definitions: &[Document],
         values: &ReleaseValues<'_>,
         is_rotation: bool,
         lookups: &mut BTreeMap<Key, u64>,
     ) -> Result<Runs, RenderError> {
         let (start, mask) = (Instant::now(), self.mask());
+        let kinds = &Vec::from_iter(definitions.iter().flat_map(defined_kinds));
         let run = |runner: &mut Runner<'_>, mask| {
             self.run_once(runner, prepared, values, mask, is_rotation)
         };
@@ -119,7 +135,8 @@ impl Rendering<'_, '_> {
             runs = runner.runs + other.runs,
             ms = start.elapsed().as_millis()
         );
-        let mut all = parse::parse(&first).map_err(|message| confidential.rejection(&message))?;
+        let mut all =
+            parse_after(definitions, &first).map_err(|message| confidential.rejection(&message))?;
         // Helm also asks for each object that it has printed.
         let is_printed = |key: &Key| {
             all.iter().any(|one| one.id()[0] == key.kind.kind && one.name() == key.name)
@@ -130,9 +147,10 @@ impl Rendering<'_, '_> {
             Vec::from_iter(denied.map(|key| redact(&denied_lookup(key), &confidential.hidden)));
         let warnings = [parse::select(&mut all, &self.release.options), denied].concat();
         let second = self
-            .aligned(&all, &first, &second)
+            .aligned(definitions, &all, &first, &second)
             .map_err(|message| confidential.rejection(&message))?;
-        let masked = masked.and_then(|masked| self.aligned(&all, &first, &masked).ok());
+        let masked =
+            masked.and_then(|masked| self.aligned(definitions, &all, &first, &masked).ok());
         Ok(Runs { first: all, second, masked, secrets: confidential.secrets, warnings })
     }
 
@@ -145,6 +163,7 @@ impl Rendering<'_, '_> {
             processes: session.charts.processes(session.mode),
             cancellation: &session.cancellation,
             directory: prepared.directory.path(),
+            chart: CHART_DIRECTORY,
             capabilities,
             runs: 0,
         }
@@ -190,6 +209,7 @@ impl Rendering<'_, '_> {
     /// The objects of another run, in the order of those of the first.
     fn aligned(
         &self,
+        definitions: &[Document],
         documents: &[Document],
         first: &str,
         other: &str,
@@ -197,19 +217,25 @@ impl Rendering<'_, '_> {
         if other == first {
             return Ok(documents.to_vec());
         }
-        let mut others = parse::parse(other)?;
+        let mut others = parse_after(definitions, other)?;
         parse::select(&mut others, &self.release.options);
         Ok(output::align(documents, &others))
     }
+}
+
+/// The definitions, and then the objects that Helm has printed.
+fn parse_after(definitions: &[Document], printed: &str) -> Result<Vec<Document>, String> {
+    Ok(definitions.iter().cloned().chain(parse::parse(printed)?).collect())
 }
 
 fn denied_lookup(key: &Key) -> String {
     format!("lookup found nothing, because this source is not allowed to read {key}")
 }
 
-/// Whether an object is the definition of `GROUP/VERSION/KIND`.
-fn defines(document: &Document, kind: &str) -> bool {
-    let mut parts = kind.split('/');
-    parts.next() == Some(document.text("/spec/group"))
-        && parts.next_back() == Some(document.text("/spec/names/kind"))
+/// The kinds that a CustomResourceDefinition serves, as `GROUP/VERSION/KIND`.
+fn defined_kinds(definition: &Document) -> impl Iterator<Item = String> {
+    let [group, kind] = ["/spec/group", "/spec/names/kind"].map(|at| definition.text(at));
+    let versions = definition.value["spec"]["versions"].as_array().into_iter().flatten();
+    let served = versions.filter(|version| version["served"] == true);
+    served.filter_map(move |version| Some(format!("{group}/{}/{kind}", version["name"].as_str()?)))
 }
