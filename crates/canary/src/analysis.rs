@@ -85,7 +85,7 @@ pub fn of_release(view: &View, release: &Release) -> Verdict {
     match &release.observed.interruption {
         Some(interruption) if !matches!(verdict, Verdict::Failed(_)) => {
             Verdict::Inconclusive(format!(
-                "the analysis is interrupted, because node {} did not respond",
+                "the analysis is interrupted, because node {} was unreachable or had a fault",
                 interruption.node
             ))
         }

@@ -5,6 +5,7 @@
 //! `controllers` carries it out, and `server` collects the observations.
 
 pub mod analysis;
+pub mod history;
 pub mod observation;
 pub mod progress;
 pub mod query;

@@ -46,6 +46,8 @@ pub struct Interruption {
     pub has_pods: bool,
     /// The rounds since then in which no such node was silent.
     pub complete_rounds: u8,
+    /// All rounds since the first silence, by which the step is extended.
+    pub rounds: u32,
 }
 
 /// Something that the leader tests in each round.

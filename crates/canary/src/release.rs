@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use state::{Change, Command, Expect, Op, Part, View};
 
-use crate::{Phase, observation::Observations};
+use crate::{Phase, observation::Observations, settings::Plan};
 
-const NAMESPACE: &str = "kube-system";
+pub(crate) const NAMESPACE: &str = "kube-system";
 const PREFIX: &str = "canary-release-";
 const DATA_KEY: &str = "release.json";
 
@@ -155,6 +155,11 @@ impl Release {
     /// Whether the stable version is still needed.
     pub fn is_unfinished(&self) -> bool {
         !self.members.is_empty() && self.status.phase != Phase::Promoted
+    }
+
+    /// Its strategy and steps.
+    pub fn plan(&self) -> Plan {
+        Plan { strategy: self.status.strategy, steps: self.status.steps.clone() }
     }
 
     /// Whether all steps have ended, and the promotion is next.

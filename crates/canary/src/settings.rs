@@ -4,6 +4,7 @@ use std::{ops::RangeInclusive, str::FromStr};
 
 use kinds::canary::CanaryStep;
 use model::Object;
+use serde::{Deserialize, Serialize};
 
 use crate::{Strategy, query::Query};
 
@@ -22,7 +23,7 @@ const STEP_SECONDS: u32 = 300;
 const ITEMS_MAX: usize = 10;
 
 /// The way from no traffic to the promotion.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// The strategy.
     pub strategy: Strategy,
@@ -31,7 +32,17 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Orders plans by the risk that they take: first by their weights, then by their haste.
+    /// Whether this plan waits at least as long as another, at no more weight, in each step.
+    pub fn is_as_cautious_as(&self, other: &Self) -> bool {
+        let duration = |step: &CanaryStep| step.seconds.unwrap_or(u32::MAX);
+        let mut own = self.steps.iter();
+        other
+            .steps
+            .iter()
+            .all(|step| own.any(|one| one.weight <= step.weight && duration(one) >= duration(step)))
+    }
+
+    /// Orders plans by the risk that they take: first by their weights, then by step duration.
     pub fn risk(&self) -> impl Ord + use<> {
         let steps =
             self.steps.iter().map(|step| (step.weight, step.seconds.map(std::cmp::Reverse)));

@@ -10,12 +10,13 @@ use kinds::{
     canary::{Traffic, TrafficReport},
     node_fault::is_ready,
 };
-use model::NodeName;
+use model::{NodeName, Object};
 use state::View;
 
 use crate::{
     Member, Release,
-    observation::{Interruption, Observations, is_serving},
+    observation::{Interruption, PERIOD_SECONDS, is_serving},
+    sizing::lacks_pods,
     versions,
 };
 
@@ -53,7 +54,7 @@ impl RequestTally {
                 Self { weight, readings: BTreeMap::new(), sums: release.observed.traffic.clone() };
         }
         let silent = self.find_silent_node(view, release, nodes);
-        update_interruption(&mut release.observed, silent);
+        update_interruption(view, release, silent);
         if release.observed.is_suspended() {
             return;
         }
@@ -107,25 +108,31 @@ impl RequestTally {
         nodes: &NodeReports,
     ) -> Option<Interruption> {
         let is_silent = |node: &NodeName| !nodes.counts.contains_key(node);
-        let sets = release
-            .members
-            .iter()
-            .flat_map(|member| versions::replica_sets(view, &member.deployment));
-        let pods = sets.flat_map(|(set, _)| view.owned_by(set.uid())).filter(|pod| is_serving(pod));
-        let with_pods = pods
-            .filter_map(|pod| {
-                pod.view::<Pod>()?.spec.as_ref()?.node_name.as_deref().map(NodeName::new)
-            })
-            .find(|node| is_silent(node) || nodes.faulty.contains(node));
+        let of_stable =
+            release.members.iter().filter_map(|member| view.object(&member.stable_key()));
+        let of_stable = BTreeSet::from_iter(of_stable.flat_map(|set| serving_nodes(view, set)));
+        let of_canary =
+            release.members.iter().filter_map(|member| versions::newest(view, &member.deployment));
+        let with_pods = of_canary
+            .flat_map(|set| serving_nodes(view, set))
+            .find(|node| is_silent(node) || nodes.faulty.contains(node))
+            .or_else(|| of_stable.iter().find(|node| is_silent(node)).cloned());
+        // A fault may last. Under the stable version, it must not prevent an abort.
+        let faulty = of_stable.intersection(&nodes.faulty).next();
         let with_counts = self.readings.iter().find(|(node, counts)| {
             !counts.is_empty()
                 && is_silent(node)
                 && view.get("", node.as_str()).and_then(is_ready) == Some(true)
         });
         let has_pods = with_pods.is_some();
-        let node = with_pods.or(with_counts.map(|(node, _)| node.clone()))?;
-        Some(Interruption { node, has_pods, complete_rounds: 0 })
+        let node = with_pods.or(faulty.or(with_counts.map(|(node, _)| node)).cloned())?;
+        Some(Interruption { node, has_pods, complete_rounds: 0, rounds: 0 })
     }
+}
+
+fn serving_nodes<'a>(view: &'a View, set: &'a Object) -> impl Iterator<Item = NodeName> + 'a {
+    let pods = view.owned_by(set.uid()).filter(|pod| is_serving(pod));
+    pods.filter_map(|pod| pod.view::<Pod>()?.spec.as_ref()?.node_name.as_deref().map(NodeName::new))
 }
 
 fn counters(view: &View, release: &Release, member: &Member) -> Vec<String> {
@@ -134,13 +141,19 @@ fn counters(view: &View, release: &Release, member: &Member) -> Vec<String> {
     services.map(|key| split.counter(&key.namespace, &key.name)).collect()
 }
 
-fn update_interruption(observed: &mut Observations, silent: Option<Interruption>) {
+fn update_interruption(view: &View, release: &mut Release, silent: Option<Interruption>) {
+    let mut deployments = release.members.iter().filter_map(|one| view.object(&one.deployment));
+    let is_short = release.observed.interruption.is_some()
+        && deployments.any(|one| lacks_pods(view, release, one));
+    let Release { observed, status, .. } = release;
+    let rounds = observed.interruption.as_ref().map_or(0, |earlier| earlier.rounds) + 1;
     if let Some(silent) = silent.filter(|one| one.has_pods || !observed.is_suspended()) {
-        observed.interruption = Some(silent);
+        observed.interruption = Some(Interruption { rounds, ..silent });
         return;
     }
     let Some(interruption) = &mut observed.interruption else { return };
-    interruption.complete_rounds += 1;
+    interruption.rounds = rounds;
+    interruption.complete_rounds += u8::from(interruption.has_pods || !is_short);
     if interruption.complete_rounds < RECOVERY_ROUNDS {
         return;
     }
@@ -151,5 +164,8 @@ fn update_interruption(observed: &mut Observations, silent: Option<Interruption>
         interruption.complete_rounds = 0;
     } else {
         observed.interruption = None;
+        let lost_ms =
+            i64::from(rounds.saturating_sub(RECOVERY_ROUNDS.into())) * PERIOD_SECONDS as i64 * 1000;
+        status.step_started_at = status.step_started_at.map(|at| at + lost_ms);
     }
 }

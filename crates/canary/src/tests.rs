@@ -146,6 +146,14 @@ fn steps_have_increasing_weights_and_optional_durations() {
 }
 
 #[test]
+fn cautious_plan_keeps_every_gate_of_the_other() {
+    let keeps = |text: &str| {
+        text.parse::<Plan>().unwrap().is_as_cautious_as(&"10%:manual,50%".parse().unwrap())
+    };
+    assert_eq!(["5%:manual,50%:1h", "1%:1s", "10%:manual"].map(keeps), [true, false, false]);
+}
+
+#[test]
 fn queries_read_only_their_namespace() {
     let expand = |text: &str| {
         format!("{} < 1", text.replace("OWN", r#"namespace="$NAMESPACE""#))

@@ -41,8 +41,12 @@ pub struct PerCommit {
     pub disables_monitoring: bool,
     /// If only some commits override freezes: the objects that they change.
     pub unfrozen: Option<BTreeSet<Key>>,
-    /// Whether all of them are reverts.
-    pub are_reverts: bool,
+    /// The trailers that cannot be honored, and reject the changes.
+    pub problems: Vec<Problem>,
+    /// What their authors should know about other trailers.
+    pub warnings: Vec<Problem>,
+    /// Whether canary steps come from outside a last paragraph, so that they may only add caution.
+    pub has_misplaced_steps: bool,
     /// The ids of the commits that they revert.
     pub reverts: Vec<String>,
 }
@@ -116,6 +120,41 @@ pub struct Candidate {
 }
 
 impl Candidate {
+    /// A candidate without objects or problems.
+    pub(crate) fn new(commit: CommitId, spec: CommitSpec, seen_at: Timestamp) -> Self {
+        Self {
+            commit,
+            spec,
+            seen_at,
+            deadline_seconds: None,
+            on_failure: None,
+            counts: BTreeMap::new(),
+            wanted: Vec::new(),
+            removed: Vec::new(),
+            deletes: Vec::new(),
+            left: Vec::new(),
+            deferred: BTreeMap::new(),
+            is_complete: false,
+            awaited: None,
+            is_repeat: false,
+            problems: Vec::new(),
+            warnings: Vec::new(),
+            repeats: None,
+            held: None,
+            purpose: CommitPurpose::Change,
+            hooks: BTreeSet::new(),
+            retained: Vec::new(),
+            retried_content: String::new(),
+            unpushed: None,
+            dropped: Vec::new(),
+            reverts: Vec::new(),
+            previously_healthy: Vec::new(),
+            recovered: Vec::new(),
+            canary: CanaryRequest::default(),
+            releases: Vec::new(),
+        }
+    }
+
     /// Makes the commit wait for the input that `problem` names in its reason.
     pub fn wait_for(&mut self, problem: Problem) {
         self.problems.retain(|other| other.message != problem.message);

@@ -23,7 +23,7 @@ use crate::{
     failure::{PROBLEMS_MAX, RevertOutcome},
     health::{AWAY_SECONDS, NODE_FAULT, health_summary, is_current, unconfirmed},
     host_fault::FaultyNodes,
-    key_of, restart, rollout, rollout_status,
+    key_of, restart, revert_hooks, rollout, rollout_status,
     rollout_status::{Unready, with_more},
     stopped, unpushed,
 };
@@ -373,6 +373,10 @@ fn update_health(
         }
         status.state = CommitState::Degraded;
         status.message = with_more(&cause.problem.message, unready.len());
+        let name = CommitName::new(source, id);
+        if revert_hooks::is_advised(&name, status) {
+            status.message += &format!("; {}", revert_hooks::command(&name));
+        }
         let others = unready.iter().map(|u| &u.waiting).filter(|waiting| waiting.key != cause.key);
         let problems = [cause].into_iter().chain(others).map(|waiting| waiting.problem.clone());
         status.problems = problems.take(PROBLEMS_MAX).collect();

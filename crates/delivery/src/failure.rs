@@ -44,7 +44,7 @@ const REPORTER: &str = "commit-controller";
 
 /// A workload that made a rollout fail.
 pub(crate) struct FailedWorkload<'a> {
-    key: &'a Key,
+    pub(crate) key: &'a Key,
     membership: &'a Membership,
     /// The time since which it has been unavailable, if it is.
     away_since: Option<Timestamp>,

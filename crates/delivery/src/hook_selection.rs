@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kinds::{CommitPurpose, HookPhase, helm::release_of};
-use model::{Key, Object};
+use model::{CommitName, Key, Object};
 use render::Manifests;
 use state::{DesiredObject, Ending, View};
 
@@ -70,6 +70,26 @@ pub(crate) fn select(
             release_hooks::schedule(view, manifests, &deployed, desired);
         }
         hooks.insert(key);
+    }
+    hooks
+}
+
+/// Marks the hooks that a commit has started as done, so that its workloads stop waiting.
+pub(crate) fn skip_of_commit(
+    view: &View,
+    commit: &CommitName,
+    wanted: &mut [DesiredObject],
+) -> BTreeSet<Key> {
+    let mut hooks = BTreeSet::new();
+    for desired in wanted.iter_mut().filter(|desired| hook(desired).is_some()) {
+        let key = desired.object.key();
+        let is_own = view
+            .origin_in(&commit.source, key)
+            .is_some_and(|origin| origin.rollouts.contains(&commit.id));
+        if is_own && !health::is_current(view, key) && !is_running_after_failure(view, key) {
+            desired.origin.ended = Some(Ending::Succeeded);
+            hooks.insert(key.clone());
+        }
     }
     hooks
 }

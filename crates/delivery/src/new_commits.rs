@@ -6,36 +6,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kinds::GitSource;
+use kinds::{GitSource, GitSourceSpec};
 use model::CommitId;
 
+pub use crate::message_trailers::{SOURCE_TRAILER, Trailers};
 use crate::{
-    canaries, deadline, failure, freeze, purpose,
+    freeze,
+    message_trailers::{MessageTrailers, SETTINGS},
     repository::{GitCommit, RepositoryError, RepositoryView, is_below},
 };
-
-/// The trailer that limits the trailers of an approval to one source.
-pub const SOURCE_TRAILER: &str = "Mainstay-Source";
 
 /// Maximum number of new commits that are read; the trailers of older ones have no effect.
 const COMMITS_MAX: usize = 1000;
 
 /// Maximum number of new commits whose objects are compared one by one.
 pub(crate) const RENDERED_MAX: usize = 100;
-
-/// The trailers with which users control how a commit is applied.
-const SETTINGS: [&str; 7] = [
-    canaries::TRAILER,
-    render::TRAILER,
-    render::NAMING_TRAILER,
-    freeze::OVERRIDE_TRAILER,
-    failure::RETRY_TRAILER,
-    failure::ON_FAILURE_TRAILER,
-    deadline::TRAILER,
-];
-
-/// The trailers of a commit message, as names and values.
-pub type Trailers = Vec<(String, String)>;
 
 /// A commit that the cluster has not applied before.
 #[derive(Clone, Debug)]
@@ -48,12 +33,6 @@ pub(crate) struct NewCommit {
 impl NewCommit {
     pub(crate) fn is_merge(&self) -> bool {
         self.git.parents.len() > 1
-    }
-
-    /// Whether a person or the cluster made the commit in order to undo others.
-    pub(crate) fn is_revert(&self) -> bool {
-        purpose::is_git_revert(&self.git.subject)
-            || purpose::declared(&self.git.trailers) == kinds::CommitPurpose::Rollback
     }
 
     /// Whether the commit changes a file in a directory.
@@ -75,6 +54,33 @@ pub(crate) struct NewCommits {
     pub(crate) all: Vec<NewCommit>,
     /// Whether `all` lacks no commit.
     pub(crate) is_complete: bool,
+    /// The messages with a trailer that is misplaced or wrong, oldest first.
+    pub(crate) irregular: Vec<IrregularMessage>,
+}
+
+/// A message with a trailer that is misplaced or wrong.
+#[derive(Clone, Debug)]
+pub(crate) struct IrregularMessage {
+    pub(crate) commit: CommitId,
+    /// The commits that its trailers apply to.
+    pub(crate) covered: BTreeSet<CommitId>,
+    /// Its mistakes are those that no later commit has resolved.
+    pub(crate) trailers: MessageTrailers,
+}
+
+impl IrregularMessage {
+    /// A later commit resolves a mistake by having the right trailer. An empty one resolves all of
+    /// them, and their cautious reading applies.
+    fn resolve(&mut self, later: &Trailers, is_empty: bool) {
+        let MessageTrailers { mistakes, warnings, has_misplaced_steps, .. } = &mut self.trailers;
+        let is_corrected = |trailer: &str| later.iter().any(|(name, _)| name == trailer);
+        let resolved = mistakes.extract_if(.., |one| is_empty || is_corrected(one.trailer));
+        // Only the trailers of an empty commit take the place of the wrong ones.
+        warnings.extend(
+            resolved.filter(|one| !(is_empty && is_corrected(one.trailer))).map(|one| one.message),
+        );
+        *has_misplaced_steps &= !(is_empty && is_corrected(crate::canaries::TRAILER));
+    }
 }
 
 impl NewCommits {
@@ -89,20 +95,36 @@ impl NewCommits {
         };
         let graph = Graph::new(base, &commits);
         let mut settings: BTreeMap<&CommitId, Trailers> = BTreeMap::new();
+        let mut irregular: Vec<IrregularMessage> = Vec::new();
         for commit in commits.iter().rev() {
-            let own = own_settings(repository, commit);
-            if own.is_empty() {
+            let Some(trailers) = read_message(repository, commit) else { continue };
+            let own = trailers.settings.clone();
+            if own.is_empty() && trailers.is_regular() && irregular.is_empty() {
                 continue;
             }
-            let covered = match commit.parents.as_slice() {
-                [parent] if repository.git.changed_files(parent, &commit.id)?.is_empty() => {
-                    graph.ancestors([&commit.id])
+            let is_empty = match commit.parents.as_slice() {
+                [parent] => repository.git.changed_files(parent, &commit.id)?.is_empty(),
+                _ => false,
+            };
+            if !irregular.is_empty() && (is_empty || !own.is_empty()) {
+                let below = graph.ancestors(&commit.parents);
+                for earlier in
+                    irregular.iter_mut().filter(|earlier| below.contains(&earlier.commit))
+                {
+                    earlier.resolve(&own, is_empty);
                 }
+            }
+            let covered = match commit.parents.as_slice() {
+                _ if is_empty => graph.ancestors([&commit.id]),
                 [] | [_] => BTreeSet::from([&commit.id]),
                 _ => graph.merged_by(commit, |id| {
                     repository.view.commit_of(repository.source, id).is_some()
                 }),
             };
+            if !trailers.is_regular() {
+                let covered = covered.iter().copied().cloned().collect();
+                irregular.push(IrregularMessage { commit: commit.id.clone(), covered, trailers });
+            }
             covered.into_iter().for_each(|id| settings.entry(id).or_default().extend(own.clone()));
             let is_override =
                 |(name, _): &&(String, _)| name.eq_ignore_ascii_case(freeze::OVERRIDE_TRAILER);
@@ -118,7 +140,7 @@ impl NewCommits {
             settings: settings.get(&git.id).cloned().unwrap_or_default(),
         };
         let all = commits.iter().map(new).collect();
-        Ok(Some(Self { all, is_complete: commits.len() < COMMITS_MAX }))
+        Ok(Some(Self { all, irregular, is_complete: commits.len() < COMMITS_MAX }))
     }
 
     /// The commits that are not merges.
@@ -147,12 +169,17 @@ pub(crate) fn is_setting(name: &str) -> bool {
 }
 
 /// The settings in a commit's own message, unless they are meant for another source.
-fn own_settings(repository: &RepositoryView<'_>, commit: &GitCommit) -> Trailers {
+pub(crate) fn read_message(
+    repository: &RepositoryView<'_>,
+    commit: &GitCommit,
+) -> Option<MessageTrailers> {
     let source = repository.view.get::<GitSource>("", repository.source);
     let is_own =
-        |name| name == repository.source || source.and_then(GitSource::parent) == Some(name);
-    let applies = purpose::trailer(&commit.trailers, SOURCE_TRAILER).is_none_or(is_own);
-    commit.trailers.iter().filter(|(name, _)| applies && is_setting(name)).cloned().collect()
+        |name: &str| name == repository.source || source.and_then(GitSource::parent) == Some(name);
+    let usual = GitSourceSpec::default();
+    let spec = source.map_or(&usual, |source| &source.spec);
+    let trailers = MessageTrailers::read(&commit.message, &commit.trailers, spec);
+    trailers.source.as_deref().is_none_or(is_own).then_some(trailers)
 }
 
 /// The ancestry of new commits.
@@ -219,7 +246,7 @@ mod tests {
             id: id(word.chars().next().unwrap()),
             parents: word.chars().skip(2).map(id).collect(),
             subject: String::new(),
-            body: String::new(),
+            message: String::new(),
             trailers: Vec::new(),
         };
         let (base, commits) = (id('0'), history.split(' ').map(commit).collect::<Vec<_>>());

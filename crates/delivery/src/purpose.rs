@@ -9,7 +9,7 @@ use k8s_openapi::api::{
     core::v1::{PersistentVolume, PersistentVolumeClaim},
 };
 use kinds::CommitPurpose;
-use model::Key;
+use model::{CommitName, Key};
 use serde_json::Value;
 use state::View;
 
@@ -20,6 +20,9 @@ pub const REVERT_TRAILER: &str = "Mainstay-Reverts";
 
 /// The trailer of an operational write, with the kind of operation.
 pub const OPERATION_TRAILER: &str = "Mainstay-Operation";
+
+/// The trailer of a manual rollback to a commit whose `PreSync` hook failed, with that commit.
+pub const SKIPS_HOOKS_TRAILER: &str = "Mainstay-Skips-Hooks";
 
 /// The trailer that identifies the client that created a commit.
 pub const VIA_TRAILER: &str = "Via";
@@ -51,6 +54,11 @@ pub fn declared(trailers: &[(String, String)]) -> CommitPurpose {
     }
 }
 
+/// The commit whose changes a manual rollback applies without their hooks.
+pub(crate) fn skips_hooks_of(trailers: &[(String, String)]) -> Option<CommitName> {
+    CommitName::parse(trailer(trailers, SKIPS_HOOKS_TRAILER)?)
+}
+
 /// The purpose with which a commit is accepted. A commit that arrives together with other commits
 /// is an ordinary change, regardless of its message.
 pub(crate) fn of(view: &View, facts: &Facts) -> CommitPurpose {
@@ -67,7 +75,7 @@ pub(crate) fn is_git_revert(subject: &str) -> bool {
     while let Some(inner) = rest.strip_prefix("Revert \"") {
         (rest, is_revert) = (inner, !is_revert);
     }
-    is_revert
+    is_revert != (rest != subject && rest.starts_with("Roll back "))
 }
 
 /// A write that operates a workload and does not change what it runs.
@@ -167,6 +175,7 @@ mod tests {
         assert!(is_git_revert(r#"Revert "web 2""#));
         assert!(!is_git_revert(r#"Revert "Revert "web 2"""#));
         assert!(is_git_revert(r#"Revert "Revert "Revert "web 2""""#));
+        assert!(!is_git_revert(r#"Revert "Roll back to 1a2b3c4 "web 1"""#));
         assert!(!is_git_revert("Revert the colours of the logo"));
     }
 }

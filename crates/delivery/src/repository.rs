@@ -22,8 +22,8 @@ pub struct GitCommit {
     pub parents: Vec<CommitId>,
     /// The first line of the message.
     pub subject: String,
-    /// The rest of the message.
-    pub body: String,
+    /// The whole message.
+    pub message: String,
     /// The trailers of the message.
     pub trailers: Vec<(String, String)>,
 }

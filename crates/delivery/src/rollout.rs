@@ -122,7 +122,9 @@ pub(crate) fn membership(view: &View, source: &str, key: &Key) -> Option<Members
     let own = active(key);
     let configuration = view.object(key).map(template::configuration).unwrap_or_default();
     let lists: Vec<_> = own.into_iter().chain(configuration.iter().filter_map(active)).collect();
-    let (_, newest) = lists.iter().max_by_key(|(admitted_at, _)| *admitted_at)?;
+    let Some((_, newest)) = lists.iter().max_by_key(|(admitted_at, _)| *admitted_at) else {
+        return of_retry(view, source, key);
+    };
     let unreleased =
         configuration.iter().chain([key]).flat_map(|one| since_stable(view, source, key, one));
     Some(Membership {
@@ -137,6 +139,16 @@ pub(crate) fn membership(view: &View, source: &str, key: &Key) -> Option<Members
     })
 }
 
+/// A Deployment belongs to the commit that retries its release, although that has not changed it.
+fn of_retry(view: &View, source: &str, key: &Key) -> Option<Membership> {
+    let commit = &canary::of_deployment(view, key)?.0.commit;
+    (commit.source == source && is_open(&view.commit(commit)?.status)).then(|| Membership {
+        owner: commit.id.clone(),
+        commits: [commit.id.clone()].into(),
+        is_by_configuration: false,
+    })
+}
+
 /// For a Deployment in a release: the superseded commits that changed an object since its stable
 /// version. An abort returns to that version, so their changes must be reverted too.
 fn since_stable<'a>(
@@ -146,8 +158,7 @@ fn since_stable<'a>(
     key: &Key,
 ) -> Vec<&'a CommitId> {
     let status = |id: &CommitId| view.commit_of(source, id).map(|commit| &commit.status);
-    let member =
-        canary::of_deployment(view, deployment).filter(|(release, _)| release.is_unfinished());
+    let member = canary::of_deployment(view, deployment);
     let Some(stable) = member.and_then(|(_, member)| status(&member.stable_commit)) else {
         return Vec::new();
     };

@@ -6,16 +6,16 @@ use controller_core::{Inputs, condition::WAITING};
 use kinds::{
     CommitPurpose, CommitRollout, CommitState, CommitStatus, HookPhase, OnFailure, RolloutState,
 };
-use model::{CommitName, Key, Object, Timestamp};
+use model::{CommitName, Key, Object, Problem, Timestamp};
 use state::{Ending, View};
 
 use crate::{
-    canaries, data_use, early_failure,
+    canaries, configuration_use, data_use, early_failure,
     early_failure::ReadinessForecast,
     failure,
     failure::FailedWorkload,
     health::{Waiting, has_pods, version},
-    host_fault,
+    host_fault, revert_hooks,
     rollout::Membership,
 };
 
@@ -72,6 +72,9 @@ pub(crate) fn update(
     }
     record_hooks(view, name, rollout);
     data_use::record(view, name, rollout);
+    if !members.is_empty() {
+        configuration_use::record(view, name, rollout);
+    }
     let Some((first, _)) = members.first() else {
         let is_superseded = rollout.superseded_by.is_some();
         rollout.state =
@@ -157,6 +160,12 @@ pub(crate) fn fail(
     let (Some(first), Some(rollout)) = (failed.first(), &mut status.rollout) else { return };
     rollout.state = RolloutState::Failed;
     rollout.message = with_more(&first.problem.message, unready);
+    if let Some(advice) =
+        revert_hooks::advice(view, name, rollout, failed.iter().map(|one| one.key))
+    {
+        rollout.message += &format!("; {advice}");
+        status.warnings.insert(0, Problem { message: advice, ..Problem::default() });
+    }
     let may_revert = rollout.purpose == CommitPurpose::Change;
     let has_base = rollout.base.is_some();
     status.state = CommitState::Degraded;

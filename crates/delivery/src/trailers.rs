@@ -6,13 +6,15 @@ use k8s_openapi::api::{
     apps::v1::StatefulSet,
     core::v1::{Namespace, PersistentVolumeClaim},
 };
-use model::{CommitId, Key, Object};
+use model::{CommitId, Key, Object, Problem};
 use render::Manifests;
 
 use crate::{
     candidate::PerCommit,
     failure, freeze,
-    new_commits::{NewCommit, NewCommits, RENDERED_MAX, Trailers, is_setting},
+    new_commits::{
+        IrregularMessage, NewCommit, NewCommits, RENDERED_MAX, Trailers, is_setting, read_message,
+    },
     purpose,
     repository::{RepositoryError, RepositoryView, changed_objects},
     storage::restoration::reverted_in,
@@ -56,24 +58,29 @@ pub fn combine(
     repository: &mut RepositoryView<'_>,
     tip: &CommitId,
 ) -> Result<CombinedTrailers, RepositoryError> {
-    let own = repository.git.commit(tip)?.trailers;
-    let mut combined = CombinedTrailers { trailers: own, ..CombinedTrailers::default() };
+    let commit = repository.git.commit(tip)?;
+    let own = read_message(repository, &commit).unwrap_or_default();
+    let others = commit.trailers.into_iter().filter(|(name, _)| !is_setting(name));
+    let mut combined = CombinedTrailers {
+        trailers: others.chain(own.settings).collect(),
+        ..CombinedTrailers::default()
+    };
     let head = repository.view.head_of(repository.source).filter(|head| head.commit != *tip);
     let new = head.map(|head| NewCommits::read(repository, &head.commit, tip)).transpose()?;
-    let Some(new) = new.flatten() else { return Ok(combined) };
+    let Some(new) = new.flatten() else {
+        // This cluster, or the one that it was rebuilt from, may have applied the commit already.
+        let remarks = own.mistakes.into_iter().map(|mistake| mistake.message).chain(own.warnings);
+        combined.per_commit.warnings = remarks.map(|text| about_commit(tip, &text)).collect();
+        return Ok(combined);
+    };
     let CombinedTrailers { trailers, per_commit } = &mut combined;
-    per_commit.are_reverts = new.all.is_empty()
-        || new.changes().any(NewCommit::is_revert)
-            && new
-                .changes_in(repository, repository.directory())?
-                .into_iter()
-                .all(NewCommit::is_revert);
+    report_irregular(repository, &new, per_commit)?;
     let Some(newest) = new.all.first() else {
         // The branch is reset to an old commit, whose author approved other deletions.
         remove(trailers, render::TRAILER);
         return Ok(combined);
     };
-    let reverts = new.all.iter().flat_map(|commit| reverted_in(&commit.git.body));
+    let reverts = new.all.iter().flat_map(|commit| reverted_in(&commit.git.message));
     per_commit.reverts = reverts.map(str::to_owned).take(REVERTS_MAX).collect();
     per_commit.approved =
         per_commit.reverts.iter().find_map(|id| added_for_monitoring(repository, id));
@@ -99,6 +106,41 @@ pub fn combine(
     }
     per_commit.unfrozen = OVERRIDE.narrow(repository, &new, &compared, trailers);
     Ok(combined)
+}
+
+/// Reports the misplaced and wrong trailers of the commits that concern the source.
+fn report_irregular(
+    repository: &mut RepositoryView<'_>,
+    new: &NewCommits,
+    per_commit: &mut PerCommit,
+) -> Result<(), RepositoryError> {
+    if new.irregular.is_empty() {
+        return Ok(());
+    }
+    let relevant = new.changes_in(repository, repository.directory())?;
+    for IrregularMessage { commit, covered, trailers } in &new.irregular {
+        let record = repository.view.commit_of(repository.source, commit);
+        let was_applied = record.is_some_and(|record| record.status.timings.admitted_at.is_some());
+        if was_applied || !relevant.iter().any(|one| covered.contains(&one.git.id)) {
+            continue;
+        }
+        per_commit.has_misplaced_steps |= trailers.has_misplaced_steps;
+        per_commit.warnings.extend(trailers.warnings.iter().map(|text| about_commit(commit, text)));
+        per_commit.problems.extend(trailers.mistakes.iter().map(|mistake| {
+            let advice = format!(
+                "to correct it, push `git commit --allow-empty --trailer \"{}: VALUE\"`",
+                mistake.trailer
+            );
+            about_commit(commit, &format!("{}; {advice}", mistake.message))
+        }));
+    }
+    per_commit.problems.truncate(failure::PROBLEMS_MAX);
+    per_commit.warnings.truncate(failure::PROBLEMS_MAX);
+    Ok(())
+}
+
+fn about_commit(commit: &CommitId, text: &str) -> Problem {
+    Problem { message: format!("message of {}: {text}", commit.short()), ..Problem::default() }
 }
 
 /// The objects that the revert of a commit may delete without approval, if `mainstay monitoring

@@ -76,7 +76,10 @@ pub fn sync_need(
             commit.status.failure.is_some() || commit.status.state == CommitState::Held
         })
     };
-    if differs == Some(true) || tip.requests_revalidation() && (is_refused || waits()) {
+    if differs == Some(true)
+        || tip.requests_revalidation()
+            && (is_refused || waits() || delivery::canaries::has_aborted(view, name))
+    {
         return SyncNeed::Yes;
     }
     let own = format!("{}/", unit.spec.path);

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use canary::Release;
+use canary::{
+    Release,
+    history::{self, VersionHistory},
+};
 use health::{controller, lasting_state, pod::is_ready, ready_endpoints};
 use k8s_openapi::{
     api::{
@@ -346,6 +349,9 @@ impl Subject {
                 let node = view.get("", name.as_str()).filter(|node| state::has_agent(node))?;
                 Some(yaml(&node_file(view, node)))
             }
+            Self::Canary(key) if history::is_record(key) => {
+                VersionHistory::read(view.object(key)?)?.export()
+            }
             Self::Canary(key) => {
                 let record = view.object(key)?;
                 Release::of(record)
@@ -376,7 +382,7 @@ fn everything(view: &View) -> BTreeSet<Subject> {
     let commits = view.list::<Commit>(None).map(|(o, _)| Subject::Commit(o.key().name.to_string()));
     let records = releases::records(view).map(|o| Subject::Release(o.key().clone()));
     let canaries = canary::records(view).map(|(o, _)| o).chain(canary::unreadable::records(view));
-    let canaries = canaries.map(|o| Subject::Canary(o.key().clone()));
+    let canaries = canaries.chain(history::records(view)).map(|o| Subject::Canary(o.key().clone()));
     owned.chain(canaries).chain(workloads).chain(nodes).chain(commits).chain(records).collect()
 }
 
@@ -402,6 +408,8 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
         return [Subject::Page].into_iter().chain(own).collect();
     } else if change.old.iter().chain(&change.new).any(kinds::helm::is_record) {
         return [Subject::Release(key.clone())].into();
+    } else if history::is_record(key) {
+        return [Subject::Canary(key.clone())].into();
     } else if canary::is_record(key) {
         return touched_by_release(view, change);
     } else if is_run_noted(view, change) {

@@ -105,6 +105,12 @@ impl Stage {
                 let value = manifest::cron_job(name, &manifest::words(words));
                 self.put(&format!("{name}-cron-job.yaml"), &value);
             }
+            (kind @ ("autoscaler" | "budget" | "quota"), [name, limit]) => {
+                self.put(
+                    &format!("{name}-{kind}.yaml"),
+                    &manifest::limiter(kind, name, parse(limit)?),
+                );
+            }
             ("namespace", [name]) => {
                 self.put(&format!("{name}-namespace.yaml"), &manifest::namespace(name));
             }
@@ -163,7 +169,8 @@ impl Stage {
         self.put(&format!("{name}.yaml"), &value);
     }
 
-    /// Commits the files and pushes. `message` may have trailers after ` | `.
+    /// Commits the files and pushes. `message` may have trailers after ` | `, and more
+    /// paragraphs after ` || `.
     pub(super) fn commit(&mut self, name: &str, message: &str) {
         let tree = self.tree.clone();
         self.commit_tree(name, tree, &commit_message(name, message));
@@ -299,7 +306,7 @@ pub(super) fn commit_message(name: &str, message: &str) -> String {
         None => message.split_once(" | ").unwrap_or((message, "")),
     };
     let subject = if subject.is_empty() { name } else { subject };
-    let trailers = trailers.replace(" | ", "\n");
+    let trailers = trailers.replace(" || ", "\n\n").replace(" | ", "\n");
     match trailers.trim() {
         "" => format!("{subject}\n"),
         trailers => format!("{subject}\n\n{trailers}\n"),

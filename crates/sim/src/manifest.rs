@@ -188,6 +188,30 @@ fn pod_spec(app: &str, words: &ObjectOptions) -> Value {
     spec
 }
 
+/// An `autoscaler` with at most `limit` replicas, a `budget` with that many unavailable pods, or a
+/// `quota` of that many pods.
+pub(super) fn limiter(word: &str, name: &str, limit: u32) -> Value {
+    let (_, app) = split(name);
+    let (version, kind, spec) = match word {
+        "autoscaler" => {
+            let target = json!({ "type": "AverageValue", "averageValue": "100Mi" });
+            let spec = json!({
+                "scaleTargetRef": { "apiVersion": "apps/v1", "kind": "Deployment", "name": app },
+                "minReplicas": 2, "maxReplicas": limit,
+                "metrics": [{ "type": "Resource", "resource": { "name": "memory", "target": target } }],
+            });
+            ("autoscaling/v2", "HorizontalPodAutoscaler", spec)
+        }
+        "budget" => {
+            let spec =
+                json!({ "maxUnavailable": limit, "selector": { "matchLabels": { "app": app } } });
+            ("policy/v1", "PodDisruptionBudget", spec)
+        }
+        _ => ("v1", "ResourceQuota", json!({ "hard": { "pods": limit.to_string() } })),
+    };
+    json!({ "apiVersion": version, "kind": kind, "metadata": metadata(name), "spec": spec })
+}
+
 /// A Pod without an owner. Words as for a Deployment, and `restart`, `active` (seconds).
 pub(super) fn pod(name: &str, words: &ObjectOptions) -> Value {
     let mut spec = pod_spec(split(name).1, words);

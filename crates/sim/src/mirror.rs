@@ -77,12 +77,12 @@ impl Repository for Mirror<'_> {
     fn commit(&mut self, id: &CommitId) -> Result<GitCommit, RepositoryError> {
         let stored = self.world.repository.get(id);
         let stored = stored.ok_or_else(|| RepositoryError(format!("no commit {id}")))?;
-        let (subject, body) = stored.message.split_once('\n').unwrap_or((&stored.message, ""));
+        let subject = stored.message.lines().next().unwrap_or_default();
         Ok(GitCommit {
             id: id.clone(),
             parents: stored.parents().cloned().collect(),
             subject: subject.to_owned(),
-            body: body.to_owned(),
+            message: stored.message.clone(),
             trailers: self.world.repository.trailers_of(id),
         })
     }

@@ -256,7 +256,7 @@ impl World {
         let combined = self.for_source(view, source, |git| trailers::combine(git, tip)).ok()?;
         (facts.trailers, facts.per_commit) = (combined.trailers, combined.per_commit);
         if matches!(reading, Reading::Again) {
-            admit::again(&mut facts);
+            admit::add_retry_trailers(&mut facts);
         }
         let tree = self.repository.get(commit)?.tree.clone();
         let (found, _) = self.render(&tree, &spec.path);

@@ -202,7 +202,7 @@ impl World {
                 (self.repository.tree_of(Some(&built.files)), built.message)
             }
         };
-        if tree == files {
+        if tree == files && !matches!(request, Request::Rollback(_)) {
             return Ok(None);
         }
         let commit = self.own_commit(name, tree, &message, parent);

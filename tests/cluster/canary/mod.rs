@@ -1,6 +1,7 @@
 //! Canary and blue-green releases with real traffic. Node 2 uses iptables, and node 3 nftables.
 
 pub(crate) mod app;
+mod with_kubectl;
 
 use std::{
     collections::BTreeMap,
@@ -270,7 +271,6 @@ fn no_request_fails_in_promotions_aborts_and_a_leader_change() {
 
 fn blue_green(w: &World) {
     w.settled(1, run(w.git(&["rev-parse", "HEAD"])).trim());
-    let blue = ids(&w.ids(&[2, 3], "shop/web"));
     let green = push(w, &app::deployment("web", "v4", 0, &[]), "blue-green");
     until_release(w, "the preview", |one| {
         one["paused"] == true && one["versions"][1]["available"] == 2
@@ -290,7 +290,7 @@ fn blue_green(w: &World) {
     run(w.git(&["revert", "--no-edit", "HEAD"]));
     w.push_head();
     until_versions(&["v2"]);
-    until("only the pods from before", || (ids(&w.ids(&[2, 3], "shop/web")) == blue).then_some(()));
+    w.healthy(1, run(w.git(&["rev-parse", "HEAD"])).trim());
 }
 
 #[test]

@@ -185,6 +185,7 @@ pub(super) fn is_cluster_only(object: &Object) -> bool {
         || kinds::serves_program(object)
         || kinds::helm::is_record(object)
         || canary::is_record(object.key())
+        || canary::history::is_record(object.key())
         || *object.key() == ownership::committing_accounts::key()
         || kinds::order(object).apply == Apply::Never
 }

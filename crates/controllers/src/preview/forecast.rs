@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admission::{Ledger, Refusal};
+use canary::PodRoles;
 use controller_core::revisions::same_template;
 use controller_core::{
     batch,
@@ -103,6 +104,68 @@ pub fn forecast(view: &View, wanted: &[DesiredObject], deletes: &[Key], at: Time
         trial.roll_out(turnover, count);
     }
     trial.forecast
+}
+
+impl Forecast {
+    /// Adds the pods that would not fit during the steps of a release, when each of these
+    /// Deployments runs that many beside all its replicas.
+    pub fn add_canaries(
+        &mut self,
+        view: &View,
+        wanted: &[DesiredObject],
+        additional_pods: &[(Object, i32)],
+        at: Timestamp,
+    ) {
+        if additional_pods.is_empty() {
+            return;
+        }
+        let mut gone = BTreeSet::new();
+        for (deployment, _) in additional_pods {
+            let roles = PodRoles::in_workload(view, deployment.key());
+            gone.extend(
+                roles
+                    .iter()
+                    .flat_map(|(set, _)| view.owned_by(set.uid()))
+                    .map(|pod| pod.key().clone()),
+            );
+        }
+        let future = commit_policy::future(view, wanted, &Vec::from_iter(gone.iter().cloned()), at);
+        let mut trial = Trial {
+            present: view,
+            future: &future,
+            ledger: Ledger::new(&future),
+            cluster: Cluster::without(&future, &gone),
+            storage: TrialStorage::new(&future, wanted, at),
+            forecast: Self::default(),
+        };
+        let mut left = PODS_MAX;
+        for (workload, count) in additional_pods {
+            let Some((template, _)) = template_and_replicas(view, workload) else { continue };
+            let new = usize::try_from(*count).unwrap_or(0).min(left);
+            left -= new;
+            let (nodes, ordinals, replaced, surplus) = Default::default();
+            let pod = pod_of(&template, workload);
+            trial.roll_out(
+                &Turnover {
+                    workload: workload.clone(),
+                    new,
+                    pod,
+                    nodes,
+                    ordinals,
+                    replaced,
+                    surplus,
+                },
+                new,
+            );
+        }
+        for ((key, why), count) in trial.forecast.unplaced {
+            self.placed.retain(|(other, _), _| *other != key);
+            let why = format!(
+                "the canary would stall, because its steps need room beside the stable pods: {why}"
+            );
+            self.unplaced.insert((key, why), count);
+        }
+    }
 }
 
 /// The cluster after the commit, in which the new pods are placed one after the other.

@@ -4,7 +4,9 @@
 //! the record of its release, and the stable version's configuration. Called by `admit`; the
 //! controller of releases asks this module about freezes and the rest of a rollout.
 
+mod changes;
 mod copies;
+mod deferral;
 mod request;
 pub(crate) mod resume;
 pub(crate) mod start;
@@ -18,21 +20,35 @@ use model::{Key, NodeName, Object, Problem, Timestamp};
 use state::{Origin, View};
 
 pub use self::request::{CanaryRequest, TRAILER};
-pub(crate) use self::validation::validate;
+pub(crate) use self::{request::SKIP, validation::validate};
 use crate::{
     candidate::Candidate, freeze, health::health_summary, host_fault::FaultyNodes, rollout,
 };
 
 /// For the preview of a commit: the release that it would start.
 pub fn announcement(view: &View, candidate: &Candidate) -> Option<Problem> {
-    let status =
-        start::plan(view, candidate).status.filter(|one| one.phase == Phase::Progressing)?;
+    let start = start::plan(view, candidate);
+    let status = start.status.filter(|one| one.phase == Phase::Progressing)?;
+    let pods: i64 = start.additional_pods.iter().map(|(_, count)| i64::from(*count)).sum();
     let weights = String::from_iter(status.steps.iter().map(|step| format!("{}%, ", step.weight)));
     let message = format!(
-        "the new version of {} gets {weights}100% of the traffic, and needs capacity beside the stable version",
+        "the new version of {} gets {weights}100% of the traffic, and needs room for {pods} pod(s) beside the stable version",
         status.deployments.join(", ")
     );
     Some(Problem { message, ..Problem::default() })
+}
+
+/// The Deployments whose release a commit would start, each with the most pods that would run
+/// beside the stable ones.
+pub fn additional_pods(view: &View, candidate: &Candidate) -> Vec<(Object, i32)> {
+    start::plan(view, candidate).additional_pods
+}
+
+/// Whether a source has an aborted version that is not reverted.
+pub fn has_aborted(view: &View, source: &str) -> bool {
+    canary::active(view).any(|one| {
+        one.commit.source == source && one.status.phase == Phase::Aborted && one.is_unfinished()
+    })
 }
 
 /// The freeze that covers a Deployment of a release.

@@ -4,12 +4,13 @@ use canary::settings::Plan;
 use model::Problem;
 use state::DesiredObject;
 
-use crate::{candidate::PerCommit, purpose};
+use crate::{candidate::PerCommit, failure, purpose};
 
 /// The trailer with the steps for all Deployments that a commit changes.
 pub const TRAILER: &str = "Deploy-Canary";
 
-const SKIP: &str = "skip";
+/// Its value for no steps.
+pub(crate) const SKIP: &str = "skip";
 
 /// What the messages of the new commits say about releases.
 #[derive(Clone, Debug, Default)]
@@ -18,15 +19,18 @@ pub struct CanaryRequest {
     pub(super) plan: Option<Plan>,
     /// Whether a person wants the changes without steps, even in the middle of a release.
     pub(super) skips: bool,
-    /// Whether all of them are reverts.
-    pub(super) is_revert: bool,
+    /// Whether the steps give way to more cautious ones in a manifest.
+    pub(super) only_adds_caution: bool,
+    /// Whether a person wants an aborted version to be tried again.
+    pub(super) retries: bool,
+    /// Whether the cluster made the commit in order to revert a failed one.
+    pub(super) is_automatic_rollback: bool,
     /// For the first commit of a rebuilt cluster: the releases that continue, with their objects.
     pub resumed: Vec<DesiredObject>,
 }
 
 impl CanaryRequest {
-    /// An invalid trailer is a problem at the tip. Below it, no later commit could correct it, so
-    /// the new version waits for a person.
+    /// Invalid steps in `trailers` are added to `problems`.
     pub(crate) fn of(
         trailers: &[(String, String)],
         per_commit: &PerCommit,
@@ -40,17 +44,15 @@ impl CanaryRequest {
         let mut each =
             Vec::from_iter(per_commit.settings.iter().map(|one| purpose::trailer(one, TRAILER)));
         each.extend(each.is_empty().then_some(own));
-        let plans = each
-            .iter()
-            .flatten()
-            .filter(|text| **text != SKIP)
-            .flat_map(|text| text.parse().or_else(|_| "0%:manual".parse()));
-        let is_manual_rollback = per_commit.are_reverts
-            && purpose::trailer(trailers, purpose::VIA_TRAILER) == Some(purpose::VIA_ROLLBACK);
+        let plans =
+            each.iter().flatten().filter(|text| **text != SKIP).flat_map(|text| text.parse());
+        let is_automatic_rollback = purpose::trailer(trailers, purpose::REVERT_TRAILER).is_some();
         Self {
             plan: plans.min_by_key(Plan::risk),
-            skips: is_manual_rollback || each.iter().all(|text| *text == Some(SKIP)),
-            is_revert: per_commit.are_reverts,
+            skips: each.iter().all(|text| *text == Some(SKIP)),
+            only_adds_caution: per_commit.has_misplaced_steps,
+            retries: !is_automatic_rollback && failure::requests_retry(trailers),
+            is_automatic_rollback,
             resumed: Vec::new(),
         }
     }

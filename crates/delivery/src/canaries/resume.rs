@@ -15,7 +15,7 @@ use state::{MAIN_SOURCE, View};
 
 use super::{
     copies::{attached, configuration, copy},
-    start::can_defer,
+    deferral::can_defer,
     validation::HOW_TO_SKIP,
 };
 use crate::{
@@ -65,6 +65,7 @@ fn resume(
         name,
         status,
         deadline_seconds: candidate.deadline_seconds,
+        blameless: restored.blameless.clone(),
         ..Release::new(candidate.name(), candidate.seen_at)
     };
     let mut objects = Vec::new();

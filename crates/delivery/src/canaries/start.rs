@@ -1,32 +1,32 @@
 //! Decides which release a commit starts, and which ones it supersedes.
 //!
-//! A version of a Deployment is its pod template with its configuration. A commit that changes the
-//! version of any member supersedes the release. Members that are back at their stable version
-//! leave it; the others start again at the first step, against the same stable version.
+//! A version that was stable before takes no steps, a new one takes them, and an aborted one needs
+//! a retry. A commit that changes the version of any member supersedes the release. Members that go
+//! back leave it; the others start again at the first step, against the same stable version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use canary::{
-    Member, Phase, Release,
+    Member, Phase, Release, RolloutStage,
+    history::{self, Fingerprint, VersionHistory},
     settings::{Plan, STEPS, Settings},
+    sizing::CanarySizing,
     versions::{self, CONFIG_REVISION, available, has_template},
 };
-use k8s_openapi::api::{
-    apps::v1::{Deployment, ReplicaSet},
-    core::v1::{ConfigMap, PersistentVolumeClaim, PodTemplateSpec, Secret},
-};
 use kinds::{CommitPurpose, canary::CanaryStatus};
-use model::{CommitId, GroupKind, Key, Object, Problem};
-use state::{DesiredObject, Origin, View};
+use model::{CommitId, Key, Object, Problem, Timestamp};
+use state::{DesiredObject, View};
 
 use super::{
-    copies::{attached, configuration, copy, differ},
-    validation::{HOW_TO_SKIP, obstacle, service_obstacle},
+    changes::{RESTART_MARKERS, VersionChanges, template_of},
+    copies::{attached, configuration, copy},
+    deferral::can_defer,
+    request::TRAILER,
+    validation::{HOW_TO_SKIP, obstacle, service_obstacle, unweighted_service},
 };
 use crate::{
-    candidate::{Candidate, differs},
-    data_use,
-    purpose::RESTARTED_AT,
+    candidate::{Candidate, changes_nothing},
+    failure::RETRY_TRAILER,
 };
 
 /// Maximum number of Deployments in a release, whose record is written every few seconds.
@@ -42,269 +42,293 @@ pub(crate) struct Start {
     pub(crate) objects: Vec<DesiredObject>,
     /// The commit's deletions that wait for the promotion.
     pub(crate) deferred: BTreeSet<Key>,
-    /// The status of the new release, if there is one.
+    /// The status of the new release, if there is one with steps.
     pub(super) status: Option<CanaryStatus>,
+    /// Its Deployments, each with the most pods that run beside the stable ones.
+    pub(super) additional_pods: Vec<(Object, i32)>,
     pub(super) problems: Vec<Problem>,
     pub(super) warnings: Vec<Problem>,
+}
+
+/// The move of a Deployment from one version to another.
+struct Transition {
+    history: VersionHistory,
+    from: Fingerprint,
+    to: Fingerprint,
+}
+
+impl Transition {
+    fn goes_back(&self) -> bool {
+        self.history.was_stable(&self.to)
+    }
 }
 
 struct Planner<'a> {
     view: &'a View,
     candidate: &'a Candidate,
     head: &'a CommitId,
-    written: BTreeMap<&'a Key, &'a Object>,
-    /// The ConfigMaps and Secrets that the commit writes.
-    settings: BTreeSet<&'a Key>,
+    changes: VersionChanges<'a>,
+    transitions: BTreeMap<Key, Transition>,
+    /// The release with steps, and what each of its members asks for.
     release: Release,
     plans: Vec<Plan>,
+    /// The release without steps, which only restarts pods for their configuration.
+    restart: Release,
     start: Start,
 }
 
 pub(crate) fn plan(view: &View, candidate: &Candidate) -> Start {
-    let source = candidate.spec.source.as_str();
-    let head = view.head_of(source).map(|head| &head.commit);
+    let head = view.head_of(&candidate.spec.source).map(|head| &head.commit);
     let start = Start { objects: candidate.canary.resumed.clone(), ..Start::default() };
     if head.is_none() && canary::active(view).next().is_none() {
         return start;
     }
-    let written = candidate.wanted.iter().filter(|one| differs(view, one));
-    let written = BTreeMap::from_iter(written.map(|one| (one.object.key(), &one.object)));
-    let settings =
-        written.keys().copied().filter(|key| key.is::<ConfigMap>() || key.is::<Secret>()).collect();
-    let release = Release::new(candidate.name(), candidate.seen_at);
     let mut planner = Planner {
         view,
         candidate,
         head: head.unwrap_or(&candidate.commit),
-        written,
-        settings,
-        release,
+        changes: VersionChanges::new(view, candidate),
+        transitions: BTreeMap::new(),
+        release: Release::new(candidate.name(), candidate.seen_at),
         plans: Vec::new(),
+        restart: Release::new(candidate.name(), Timestamp(candidate.seen_at.0 + 1)),
         start,
     };
     for earlier in canary::active(view) {
-        // A Deployment may move to another source during its release.
-        let is_own = |key| planner.is_managed(key) || planner.written.contains_key(key);
-        if earlier
-            .members
-            .iter()
-            .any(|one| is_own(&one.deployment) && planner.changes_version(&one.deployment))
-        {
+        if planner.interrupts(earlier) {
             planner.supersede(earlier);
         }
     }
-    for key in
-        planner.suspects().into_iter().filter(|key| canary::of_deployment(view, key).is_none())
-    {
-        match view.object(key).and_then(|live| canary::unreadable::holding(view, live)) {
-            Some(record) => planner.reject_new_version(key, record.key()),
-            None => planner.consider(key, None, None),
+    for live in planner.changes.suspects().into_iter().filter_map(|key| view.object(key)) {
+        match RolloutStage::of(view, live) {
+            RolloutStage::Held(record) => planner.reject_new_version(live.key(), record.key()),
+            RolloutStage::Ordinary if planner.needs_history(live) => {
+                planner.consider(live.key(), false)
+            }
+            _ => {}
         }
     }
     planner.finish()
 }
 
-fn template_of(object: &Object) -> Option<&PodTemplateSpec> {
-    object
-        .view::<Deployment>()
-        .map(|one| &one.spec.template)
-        .or_else(|| object.view::<ReplicaSet>()?.spec.template.as_ref())
-}
-
-impl<'a> Planner<'a> {
-    /// An object as it is after the commit.
-    fn next(&self, key: &Key) -> Option<&'a Object> {
-        self.written
-            .get(key)
-            .copied()
-            .or_else(|| self.view.object(key).filter(|_| !self.candidate.deletes.contains(key)))
+impl Planner<'_> {
+    /// A Deployment may move to another source during its release.
+    fn interrupts(&self, earlier: &Release) -> bool {
+        let mut own = earlier
+            .members
+            .iter()
+            .map(|one| &one.deployment)
+            .filter(|key| self.changes.is_own(key));
+        own.any(|key| {
+            self.changes.changes_version(key)
+                || earlier.status.phase == Phase::Aborted && self.is_empty_retry()
+        })
     }
 
-    /// The existing Deployments of the source whose version the commit may change.
-    fn suspects(&self) -> BTreeSet<&'a Key> {
-        let namespaces =
-            BTreeSet::from_iter(self.settings.iter().map(|key| key.namespace.as_str()));
-        let near = namespaces
-            .into_iter()
-            .flat_map(|name| self.view.of_kind(&GroupKind::of::<Deployment>(), Some(name)))
-            .map(Object::key);
-        let all = self.written.keys().copied().filter(|key| key.is::<Deployment>()).chain(near);
-        all.filter(|key| self.is_managed(key)).collect()
+    /// Whether all that the commit does is to ask for a retry.
+    fn is_empty_retry(&self) -> bool {
+        let Self { view, candidate, .. } = self;
+        candidate.canary.retries && !candidate.is_head(view) && changes_nothing(view, candidate)
     }
 
-    fn is_managed(&self, key: &Key) -> bool {
-        self.view.origin_in(&self.candidate.spec.source, key).is_some()
+    /// Whether the commit makes no choice of a version, so that it is never rejected for one.
+    fn is_involuntary(&self) -> bool {
+        self.candidate.purpose == CommitPurpose::Operation
+            || self.candidate.canary.is_automatic_rollback
     }
 
-    fn changes_template(&self, key: &Key) -> bool {
-        let [now, next] = [self.view.object(key), self.next(key)].map(|one| template_of(one?));
-        now.zip(next).is_none_or(|(now, next)| !kinds::is_same_template(now, next))
+    /// Whether the commit changes the version of a Deployment that has or had steps.
+    fn needs_history(&self, live: &Object) -> bool {
+        let key = live.key();
+        let has_steps = self.requested_plan(key).is_some()
+            || self.view.object(&history::key_for(key)).is_some();
+        has_steps && self.changes.changes_version(key)
     }
 
-    fn changes_version(&self, key: &Key) -> bool {
-        let used = self
-            .next(key)
-            .and_then(template_of)
-            .map(|template| configuration(template, &key.namespace));
-        self.changes_template(key)
-            || used.iter().flatten().any(|one| {
-                self.settings.contains(one) && differ(self.view.object(one), self.next(one))
-            })
+    /// `None` for a Deployment that the commit deletes.
+    fn transition(&mut self, key: &Key) -> Option<&mut Transition> {
+        let changes = &self.changes;
+        let (live, next) = self.view.object(key).zip(changes.next(key))?;
+        Some(self.transitions.entry(key.clone()).or_insert_with(|| Transition {
+            history: changes.history(live),
+            from: changes.live_version(live, live),
+            to: changes.next_version(next),
+        }))
     }
 
-    fn has_stable_template(&self, member: &Member) -> bool {
-        let both = self.view.object(&member.stable_key()).zip(self.next(&member.deployment));
-        let Some((stable, next)) = both else { return false };
-        // Restart markers are not a part of a version.
-        let markers = kinds::ownership::RuntimeFields::of(next);
-        let [stable, next] =
-            [stable, next].map(|one| Object::from_value(&markers.removed_from(one.value())).ok());
-        let both = stable.as_ref().and_then(Object::view).zip(next.as_ref().and_then(template_of));
-        both.is_some_and(|(set, next)| has_template(set, next, &[CONFIG_REVISION, RESTARTED_AT]))
-    }
-
-    fn returns_to_stable(&self, member: &Member) -> bool {
-        self.has_stable_template(member)
-            && !member
-                .copied
-                .iter()
-                .any(|key| differ(self.view.object(&member.copy_of(key)), self.next(key)))
+    /// The steps that the commit or the manifest asks for.
+    fn requested_plan(&self, key: &Key) -> Option<Plan> {
+        let annotated = self.changes.next(key).filter(|next| next.annotation(STEPS).is_some());
+        let own = annotated.and_then(|next| Settings::of(next).plan);
+        let request = &self.candidate.canary;
+        let applies = |plan: &Plan| {
+            !request.only_adds_caution || own.as_ref().is_none_or(|own| plan.is_as_cautious_as(own))
+        };
+        request.plan.clone().filter(applies).or(own)
     }
 
     fn supersede(&mut self, earlier: &Release) {
-        let (view, mut ended, mut is_continued) = (self.view, earlier.clone(), false);
-        let (staying, leaving): (Vec<_>, Vec<_>) =
-            earlier.members.iter().cloned().partition(|one| {
-                !earlier.is_unfinished() && !self.changes_version(&one.deployment)
-            });
-        for member @ Member { deployment: key, .. } in &leaving {
-            let (canary, is_back) = (versions::newest(view, key), self.returns_to_stable(member));
-            // Without a release, the stable pods would count as up to date.
-            let restart = (!is_back && self.has_stable_template(member)).then(Plan::default);
-            if !earlier.is_unfinished() && (!is_back || earlier.keep_seconds.is_none()) {
-                self.consider(key, canary, restart);
-                continue;
+        let mut ended = earlier.clone();
+        let mut staying = Vec::new();
+        let starts_again = match earlier.status.phase {
+            Phase::Progressing => true,
+            Phase::Promoted => false,
+            _ => {
+                self.is_empty_retry()
+                    || earlier.members.iter().any(|one| {
+                        self.changes.changes_version(&one.deployment) && !self.leaves_steps(one)
+                    })
             }
-            ended.retired.remove(&member.stable_key());
-            ended.retired.extend(canary.map(|set| set.key().clone()));
-            if self.candidate.canary.skips && self.changes_version(key) {
-                restart.into_iter().for_each(|plan| self.add(member.clone(), plan));
-            } else if !is_back && self.next(key).is_some() {
-                self.carry_over(earlier, member);
-                is_continued = true;
-            }
-        }
-        if is_continued {
-            self.release.deferred.append(&mut ended.deferred);
-            // Only a new attempt gives traffic to what has failed.
-            if earlier.status.phase == Phase::Aborted && !self.wants_steps() {
-                self.release.status = earlier.status.clone();
+        };
+        for member in &earlier.members {
+            if !starts_again && !self.changes.changes_version(&member.deployment) {
+                staying.push(member.clone());
+            } else if earlier.is_unfinished() {
+                self.replace_unfinished(member, &mut ended);
+            } else {
+                self.replace_promoted(member, &mut ended);
             }
         }
         ended.supersede(&format!("superseded by {}", self.candidate.commit.short()));
         self.attach(Some(Release { members: staying, ..ended }.to_object()), &earlier.members);
     }
 
-    fn wants_steps(&self) -> bool {
-        let Candidate { purpose, canary, .. } = self.candidate;
-        *purpose == CommitPurpose::Change && !canary.is_revert && !canary.skips
+    /// Whether the member of an unfinished release is deleted, goes back, or skips its steps.
+    fn leaves_steps(&mut self, member: &Member) -> bool {
+        let goes_back = self.transition(&member.deployment).is_none_or(|one| one.goes_back());
+        let skips = self.candidate.canary.skips && self.changes.changes_version(&member.deployment);
+        goes_back || skips || self.changes.returns_to_stable(member)
     }
 
-    /// The steps that the commit or the manifest asks for.
-    fn requested_plan(&self, key: &Key) -> Option<Plan> {
-        self.candidate.canary.plan.clone().or_else(|| {
-            Settings::of(self.next(key).filter(|next| next.annotation(STEPS).is_some())?).plan
-        })
+    /// Whether the stable pods have other configuration, but would count as up to date.
+    fn needs_restart(&self, member: &Member) -> bool {
+        self.changes.has_stable_template(member) && !self.changes.returns_to_stable(member)
     }
 
-    fn carry_over(&mut self, earlier: &Release, member: &Member) {
-        let own = Plan { strategy: earlier.status.strategy, steps: earlier.status.steps.clone() };
-        let plan = self.requested_plan(&member.deployment).unwrap_or(own);
-        self.add(member.clone(), plan);
+    fn replace_unfinished(&mut self, member: &Member, ended: &mut Release) {
+        let key = &member.deployment;
+        ended.retired.extend(versions::newest(self.view, key).map(|set| set.key().clone()));
+        self.reject_aborted_version(key);
+        if self.leaves_steps(member) {
+            if self.needs_restart(member) {
+                self.add(member.clone(), Plan::default());
+            }
+            return;
+        }
+        self.release.deferred.append(&mut ended.deferred);
+        // Only a person's new attempt gives traffic to what has failed.
+        if ended.status.phase == Phase::Aborted && self.is_involuntary() {
+            self.release.status = ended.status.clone();
+            self.release.blameless = ended.blameless.clone();
+        }
+        self.add(member.clone(), self.requested_plan(key).unwrap_or_else(|| ended.plan()));
+    }
+
+    fn replace_promoted(&mut self, member: &Member, ended: &mut Release) {
+        let (view, key) = (self.view, &member.deployment);
+        if !self.changes.returns_to_stable(member) {
+            return self.consider(key, self.needs_restart(member));
+        }
+        self.transition(key);
+        ended.retired.remove(&member.stable_key());
+        // With fewer stable pods, a rolling update leads back.
+        if Some(available(view.object(&member.stable_key())))
+            >= view.object(key).map(versions::desired)
+        {
+            ended.retired.extend(versions::newest(view, key).map(|set| set.key().clone()));
+        }
+    }
+
+    fn reject_aborted_version(&mut self, key: &Key) {
+        let transition = self.transition(key).filter(|one| !one.goes_back());
+        let aborted_in =
+            transition.and_then(|one| one.history.unpromoted(&one.to)?.aborted_in.clone());
+        if let Some(commit) =
+            aborted_in.filter(|_| !self.candidate.canary.retries && !self.is_involuntary())
+        {
+            let message = format!(
+                "{key} would get the version that was aborted in {}: revert or fix that version, or \
+                 push an empty commit with the trailer \"{RETRY_TRAILER}: yes\"",
+                commit.short()
+            );
+            self.start.problems.push(self.changes.problem(key, message));
+        }
     }
 
     /// Without its record, nothing says which version of a Deployment is stable, so it can only go
     /// back to a version that has pods.
     fn reject_new_version(&mut self, key: &Key, record: &Key) {
-        let Some(next) = self.next(key).and_then(template_of) else { return };
+        let Some(next) = self.changes.next(key).and_then(template_of) else { return };
         let has_pods = versions::replica_sets(self.view, key).any(|(object, set)| {
-            available(Some(object)) > 0 && has_template(set, next, &[CONFIG_REVISION, RESTARTED_AT])
+            available(Some(object)) > 0 && has_template(set, next, &RESTART_MARKERS)
         });
-        if self.changes_template(key) && !has_pods {
+        if self.changes.changes_template(key) && !has_pods {
             let message = format!(
                 "{key} cannot get a new version while {record} cannot be read: see `mainstay status`"
             );
-            self.start.problems.push(self.problem(key, message));
+            self.start.problems.push(self.changes.problem(key, message));
         }
     }
 
-    /// Adds a Deployment that is in no unfinished release, if its change needs one.
-    fn consider(&mut self, key: &Key, promoted: Option<&Object>, at_least: Option<Plan>) {
-        let (view, request) = (self.view, &self.candidate.canary);
-        let plan = match self.requested_plan(key) {
-            plan if self.wants_steps() => plan,
-            // A release has restarted the pods for their configuration, so its revert must too.
-            plan => ((plan.is_some() || request.is_revert && self.was_released(key))
-                && !self.changes_template(key))
-            .then(Plan::default),
+    /// Adds a Deployment that is in no unfinished release, if its new version needs one.
+    fn consider(&mut self, key: &Key, needs_restart: bool) {
+        self.reject_aborted_version(key);
+        let has_replicas = self.changes.next(key).is_some_and(|next| versions::desired(next) > 0);
+        let plan = self.choose_plan(key).or(needs_restart.then(Plan::default));
+        let Some(plan) = plan.filter(|_| has_replicas) else { return };
+        let Some(stable) = stable_set(self.view, key) else {
+            let message =
+                format!("{key} is updated without a canary, because it has no available pod");
+            return self.start.warnings.push(self.changes.problem(key, message));
         };
-        let Some(plan) = plan.or(at_least).filter(|_| {
-            self.changes_version(key)
-                && self.next(key).is_some_and(|next| versions::desired(next) > 0)
-        }) else {
-            return;
+        let member = Member {
+            deployment: key.clone(),
+            stable: stable.key().name.to_string(),
+            stable_commit: self.head.clone(),
+            copied: BTreeSet::new(),
+            config_revision: None,
         };
-        let serving = versions::replica_sets(view, key).map(|(set, _)| set).filter(|set| {
-            available(Some(set)) > 0 && versions::retired_by(view, set.key()).is_none()
-        });
-        let newest = versions::newest(view, key).map(Object::key);
-        let Some(stable) = promoted.or_else(|| {
-            serving.max_by_key(|set| (Some(set.key()) == newest, available(Some(set))))
-        }) else {
-            let warning = self.problem(
-                key,
-                format!("{key} is updated without a canary, because it has no available pod"),
-            );
-            return self.start.warnings.push(warning);
-        };
-        let (stable, stable_commit) = (stable.key().name.to_string(), self.head.clone());
-        self.add(
-            Member {
-                deployment: key.clone(),
-                stable,
-                stable_commit,
-                copied: BTreeSet::new(),
-                config_revision: None,
-            },
-            plan,
-        );
+        self.add(member, plan);
     }
 
-    fn was_released(&self, key: &Key) -> bool {
-        let name = format!("{}/{}", key.namespace, key.name);
-        self.view
-            .commits_of(&self.candidate.spec.source)
-            .flat_map(|(.., commit)| &commit.status.canary)
-            .any(|one| one.deployments.contains(&name))
+    /// The steps for a new version: none for a mere restart, and `None` for an ordinary update.
+    fn choose_plan(&mut self, key: &Key) -> Option<Plan> {
+        let requested = self.requested_plan(key);
+        let Candidate { purpose, canary, .. } = self.candidate;
+        let keeps_template = !self.changes.changes_template(key);
+        let transition = self.transition(key)?;
+        let Transition { history, from, to } = &*transition;
+        let earlier = history.unpromoted(to).map(|attempt| attempt.plan.clone());
+        let skips = match purpose {
+            CommitPurpose::Change => canary.skips,
+            CommitPurpose::Operation => true,
+            // It names a commit that ran, perhaps before the history began.
+            CommitPurpose::Rollback => earlier.is_none(),
+        };
+        if !skips && !transition.goes_back() {
+            return requested.or(earlier);
+        }
+        // A release restarts the pods for their configuration, so its revert must too.
+        (keeps_template && (requested.is_some() || history.undoes_release(from, to)))
+            .then(Plan::default)
     }
 
     fn add(&mut self, mut member: Member, plan: Plan) {
         let (view, key) = (self.view, &member.deployment.clone());
-        let Some((next, template)) =
-            self.next(key).and_then(|next| Some((next, template_of(next)?)))
+        let Some(next) = self.changes.next(key) else { return };
+        let Some((template, stable)) = template_of(next).zip(view.object(&member.stable_key()))
         else {
             return;
         };
-        let stable = view.object(&member.stable_key());
+        let has_steps = !plan.steps.is_empty();
         let services =
-            || self.written.values().find_map(|one| service_obstacle(view, one, stable?));
-        if let Some(why) =
-            obstacle(view, next).or_else(|| obstacle(view, stable?)).or_else(services)
+            || self.changes.written.values().find_map(|one| service_obstacle(view, one, stable));
+        if let Some(why) = obstacle(view, next).or_else(|| obstacle(view, stable)).or_else(services)
         {
-            let problem = self.problem(key, format!("{why}; {HOW_TO_SKIP}"));
-            return self.start.problems.extend((!plan.steps.is_empty()).then_some(problem));
+            let problem = self.changes.problem(key, format!("{why}; {HOW_TO_SKIP}"));
+            return self.start.problems.extend(has_steps.then_some(problem));
         }
-        if self.changes_version(key) {
+        if self.changes.changes_version(key) {
             let mut running = versions::replica_sets(view, key).filter(|(set, _)| {
                 set.key().name == member.stable || view.owned_by(set.uid()).next().is_some()
             });
@@ -312,81 +336,122 @@ impl<'a> Planner<'a> {
                 running.any(|(_, set)| has_template(set, template, &[CONFIG_REVISION]));
             member.config_revision = is_ambiguous.then(|| self.candidate.commit.short().to_owned());
         }
-        let used = view
-            .object(&member.stable_key())
-            .and_then(template_of)
-            .map(|stable| configuration(stable, &key.namespace));
-        for one in used.into_iter().flatten() {
-            let is_copied = member.copied.contains(&one);
-            if is_copied || self.is_managed(&one) || self.settings.contains(&one) {
-                let from = if is_copied { member.copy_of(&one) } else { one.clone() };
-                // Without steps, mounted files change at once, as they do outside a release.
-                let from = if plan.steps.is_empty() { self.next(&one) } else { view.object(&from) };
-                self.attach(copy(&member, &one, from), std::slice::from_ref(&member));
-                member.copied.insert(one);
-            }
+        self.copy_configuration(&mut member, stable, has_steps);
+        if !has_steps {
+            return self.restart.members.push(member);
+        }
+        let unweighted =
+            self.changes.written.values().find_map(|one| unweighted_service(one, stable, template));
+        self.start.warnings.extend(unweighted.map(|message| self.changes.problem(key, message)));
+        if self.candidate.canary.plan.as_ref().is_some_and(|asked| *asked != plan) {
+            let message = format!(
+                "{key} keeps its own steps: outside the last paragraph, {TRAILER} can only add caution"
+            );
+            self.start.warnings.push(self.changes.problem(key, message));
         }
         self.release.members.push(member);
         self.plans.push(plan);
     }
 
-    fn origin(&self, key: &Key) -> Option<&'a Origin> {
-        let written = self.candidate.wanted.iter().find(|one| one.object.key() == key);
-        written.map(|one| &one.origin).or(self.view.origin_in(&self.candidate.spec.source, key))
+    /// Gives the stable version copies of its ConfigMaps and Secrets.
+    fn copy_configuration(&mut self, member: &mut Member, stable: &Object, has_steps: bool) {
+        let used =
+            template_of(stable).map(|template| configuration(template, &stable.key().namespace));
+        for key in used.into_iter().flatten() {
+            let is_copied = member.copied.contains(&key);
+            if is_copied || self.changes.is_own(&key) {
+                let from = if is_copied { member.copy_of(&key) } else { key.clone() };
+                // Without steps, mounted files change at once, as they do outside a release.
+                let from =
+                    if has_steps { self.view.object(&from) } else { self.changes.next(&key) };
+                self.attach(copy(member, &key, from), std::slice::from_ref(member));
+                member.copied.insert(key);
+            }
+        }
     }
 
     fn attach(&mut self, object: Option<Object>, members: &[Member]) {
-        let origin = members.iter().find_map(|member| self.origin(&member.deployment));
+        let origin = members.iter().find_map(|member| self.changes.origin(&member.deployment));
         self.start
             .objects
             .extend(object.zip(origin).map(|(object, origin)| attached(object, origin)));
     }
 
-    fn problem(&self, key: &Key, message: String) -> Problem {
-        let (file, line) =
-            self.origin(key).map(|at| (at.file.clone(), at.line)).unwrap_or_default();
-        Problem { file, line, message, ..Problem::default() }
+    fn finish(mut self) -> Start {
+        if let Some(plan) = self.plans.iter().min_by_key(|plan| plan.risk()).cloned() {
+            self.defer_deletions();
+            self.set_steps(plan);
+        } else if self.candidate.canary.plan.is_some()
+            && !self.changes.written.is_empty()
+            && !self.candidate.is_head(self.view)
+        {
+            let message = format!(
+                "{TRAILER} has no effect: no running Deployment gets a version that was not stable before"
+            );
+            self.start.warnings.push(Problem { message, ..Problem::default() });
+        }
+        for mut release in [self.release.clone(), self.restart.clone()] {
+            if release.members.is_empty() {
+                continue;
+            }
+            if release.members.len() > MEMBERS_MAX || release.deferred.len() > DEFERRED_MAX {
+                let message = format!(
+                    "a canary can change at most {MEMBERS_MAX} Deployments and delete {DEFERRED_MAX} objects: split the commit"
+                );
+                self.start.problems.push(Problem { message, ..Problem::default() });
+            }
+            if release.status.phase == Phase::Progressing {
+                release.status.message = "starting the new version".to_owned();
+            }
+            release.status.deployments = release.members.iter().map(Member::name).collect();
+            release.deadline_seconds = self.candidate.deadline_seconds;
+            self.attach(Some(release.to_object()), &release.members);
+            if !release.status.steps.is_empty() {
+                self.start.status = Some(release.status);
+            }
+        }
+        for (key, Transition { history, .. }) in &self.transitions {
+            let record = history.to_object().zip(self.changes.origin(key));
+            self.start.objects.extend(record.map(|(object, origin)| attached(object, origin)));
+        }
+        self.start
     }
 
-    fn finish(mut self) -> Start {
-        let general = |message| Problem { message, ..Problem::default() };
-        let Some(plan) = self.plans.iter().min_by_key(|plan| plan.risk()).cloned() else {
-            return self.start;
+    fn defer_deletions(&mut self) {
+        let waits = |key: &&Key| {
+            self.view.object(key).is_some_and(|one| can_defer(&self.release.members, one))
         };
+        self.start.deferred = self.candidate.deletes.iter().filter(waits).cloned().collect();
+        self.release.deferred.extend(self.start.deferred.iter().cloned());
+    }
+
+    fn set_steps(&mut self, plan: Plan) {
+        if self.release.status.phase != Phase::Progressing {
+            return;
+        }
         if self.plans.iter().any(|other| *other != plan) {
-            self.start.warnings.push(general("the Deployments have different canary steps; all of them will use the most cautious steps".to_owned()));
+            let message = "the Deployments have different canary steps; all of them will use the most cautious steps";
+            self.start.warnings.push(Problem { message: message.to_owned(), ..Problem::default() });
         }
-        let (members, deletes) = (self.release.members.clone(), self.candidate.deletes.iter());
-        self.start.deferred = deletes
-            .filter(|key| self.view.object(key).is_some_and(|object| can_defer(&members, object)))
-            .cloned()
-            .collect();
-        let Release { status, deferred, deadline_seconds, .. } = &mut self.release;
-        deferred.extend(self.start.deferred.iter().cloned());
-        if members.len() > MEMBERS_MAX || deferred.len() > DEFERRED_MAX {
-            self.start.problems.push(general(format!("a canary can change at most {MEMBERS_MAX} Deployments and delete {DEFERRED_MAX} objects: split the commit")));
+        self.release.status.strategy = plan.strategy;
+        self.release.status.steps.clone_from(&plan.steps);
+        for Member { deployment, .. } in &self.release.members {
+            if let Some(Transition { history, to, .. }) = self.transitions.get_mut(deployment) {
+                history.record_attempt(to, plan.clone(), None);
+            }
+            let with_peak = |next: &Object| {
+                (next.clone(), CanarySizing::new(self.view, &self.release, next).peak())
+            };
+            self.start.additional_pods.extend(self.changes.next(deployment).map(with_peak));
         }
-        if status.phase == Phase::Progressing {
-            (status.strategy, status.steps, status.message) =
-                (plan.strategy, plan.steps, "starting the new version".to_owned());
-        }
-        (status.deployments, *deadline_seconds) =
-            (members.iter().map(Member::name).collect(), self.candidate.deadline_seconds);
-        self.attach(Some(self.release.to_object()), &members);
-        Start { status: Some(self.release.status), ..self.start }
     }
 }
 
-/// Whether a deletion waits for the promotion. That of data has its own approval, and is recorded
-/// for its commit. An object that may conflict with its renamed successor does not wait either.
-pub(super) fn can_defer(members: &[Member], object: &Object) -> bool {
-    let (key, spec) = (object.key(), &object.value()["spec"]);
-    let is_exclusive = key.kind.kind == "CronJob"
-        || spec["strategy"]["type"] == "Recreate"
-        || matches!(spec["type"].as_str(), Some("NodePort" | "LoadBalancer"));
-    members.iter().any(|member| member.deployment.namespace == key.namespace)
-        && !key.is::<PersistentVolumeClaim>()
-        && !data_use::has_data(object)
-        && !is_exclusive
-        && !crate::template::runs_to_completion(object)
+/// The ReplicaSet against which a new version is compared: the newest, if it has available pods.
+fn stable_set<'a>(view: &'a View, key: &Key) -> Option<&'a Object> {
+    let newest = versions::newest(view, key).map(Object::key);
+    versions::replica_sets(view, key)
+        .map(|(set, _)| set)
+        .filter(|set| available(Some(set)) > 0 && versions::retired_by(view, set.key()).is_none())
+        .max_by_key(|set| (Some(set.key()) == newest, available(Some(set))))
 }

@@ -1,7 +1,10 @@
 //! Whether the release that a commit asks for is possible.
 
 use canary::settings::{self, STEPS, Settings};
-use k8s_openapi::api::{apps::v1::Deployment, core::v1::Service};
+use k8s_openapi::api::{
+    apps::v1::Deployment,
+    core::v1::{PodTemplateSpec, Service},
+};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kinds::replication::selects;
 use model::{Key, Object, Problem};
@@ -116,5 +119,24 @@ pub(super) fn service_obstacle(view: &View, written: &Object, stable: &Object) -
     });
     is_moved.then(|| {
         format!("{key} would change its targetPort for the stable version too: use a named port")
+    })
+}
+
+/// The warning about a Service that selects the new pod template, but not the stable ReplicaSet.
+pub(super) fn unweighted_service(
+    written: &Object,
+    stable: &Object,
+    template: &PodTemplateSpec,
+) -> Option<String> {
+    let service = Some(written)
+        .filter(|one| one.key().namespace == stable.key().namespace)?
+        .view::<Service>()?;
+    let is_unweighted = selects(service, template.metadata.as_ref()?.labels.as_ref())
+        && !selects(service, stable.meta().labels.as_ref());
+    is_unweighted.then(|| {
+        format!(
+            "{} selects only the new version, so the steps do not limit its traffic",
+            written.key()
+        )
     })
 }

@@ -73,7 +73,9 @@ pub(super) fn find(
             |key: &&Key| view.origin_in(source, key).is_none_or(|o| o.rollouts.contains(tip));
         let own: BTreeSet<Key> = fault.objects.iter().filter(is_own).cloned().collect();
         let failed = if own.is_empty() { &fault.objects } else { &own };
-        Step { base: &base, tip, failed, namespaces: &fault.namespaces }
+        let canary = view.commit_of(source, tip).and_then(|commit| commit.status.canary.as_ref());
+        let has_canary = canary.is_some_and(|canary| !canary.steps.is_empty());
+        Step { has_canary, base: &base, tip, failed, namespaces: &fault.namespaces }
             .add_to(repository, &mut faults)?;
     }
     Ok(faults)
@@ -89,12 +91,6 @@ pub(super) fn since_good(
     Some(Faults { changes: vec![Change { from: bad.clone(), to: good }], ..Faults::default() })
 }
 
-/// Whether a commit is an operational write or a revert. Those are never reverted automatically.
-fn is_exempt(commit: &GitCommit) -> bool {
-    purpose::declared(&commit.trailers) != CommitPurpose::Change
-        || purpose::is_git_revert(&commit.subject)
-}
-
 /// The move of the cluster from one applied commit to the next.
 struct Step<'a> {
     base: &'a CommitId,
@@ -102,6 +98,8 @@ struct Step<'a> {
     /// The failed workloads and their configuration.
     failed: &'a BTreeSet<Key>,
     namespaces: &'a [String],
+    /// Whether it took canary steps, and so was no return, whatever its subject says.
+    has_canary: bool,
 }
 
 impl Step<'_> {
@@ -126,7 +124,7 @@ impl Step<'_> {
             faults.changes.extend(if is_everything { vec![whole] } else { reverts(&commits) });
         } else {
             let mut commits = new.changes_in(repository, repository.directory())?;
-            commits.retain(|commit| !is_exempt(&commit.git));
+            commits.retain(|commit| !self.is_exempt(&commit.git));
             faults.name(&commits);
             faults.changes.push(whole);
         }
@@ -154,8 +152,8 @@ impl Step<'_> {
             // A hook runs for all changes in its scope.
             let is_cause = self.changes_failed(&before, &after)
                 || has_hook_failed && changed.iter().any(|key| self.has(key));
-            has_exempt |= is_cause && is_exempt(&commit.git);
-            if is_cause && !is_exempt(&commit.git) {
+            has_exempt |= is_cause && self.is_exempt(&commit.git);
+            if is_cause && !self.is_exempt(&commit.git) {
                 commits.push(*commit);
             } else {
                 of_others.extend(changed);
@@ -166,6 +164,12 @@ impl Step<'_> {
         let is_exact =
             is_linear || has_exempt || self.restores_base(repository, &commits, &of_others)?;
         Ok(is_exact.then_some(commits))
+    }
+
+    /// Whether a commit is an operational write or a revert. Those are not reverted in turn.
+    fn is_exempt(&self, commit: &GitCommit) -> bool {
+        purpose::declared(&commit.trailers) != CommitPurpose::Change
+            || purpose::is_git_revert(&commit.subject) && !self.has_canary
     }
 
     fn has(&self, key: &Key) -> bool {

@@ -14,10 +14,10 @@ use crate::{
     fault::Fault,
     freeze,
     new_commits::NewCommits,
-    purpose::{VIA_ROLLBACK, VIA_TRAILER},
+    purpose::{SKIPS_HOOKS_TRAILER, VIA_ROLLBACK, VIA_TRAILER},
     replay::{Change, Replay, ReplayError},
     repository::{GitCommit, RepositoryView},
-    unpushed,
+    revert_hooks, unpushed,
 };
 
 /// Maximum number of risks that a preview lists.
@@ -116,7 +116,10 @@ pub fn to_commit(
         ReplayError::Repository(error) => RevertError::Repository(error),
         ReplayError::Conflict(key) => RevertError::Impossible(format!("cannot restore {key}")),
     })?;
-    if repository.git.changed_files(parent, &revert.files)?.is_empty() {
+    let name = CommitName::new(source, target);
+    let skips_hooks =
+        view.commit(&name).is_some_and(|commit| revert_hooks::is_advised(&name, &commit.status));
+    if !skips_hooks && repository.git.changed_files(parent, &revert.files)?.is_empty() {
         let same = format!("{} has the same files as {}", parent.short(), target.short());
         return Err(RevertError::Impossible(same));
     }
@@ -141,7 +144,11 @@ pub fn to_commit(
         unmerged: &revert.unmerged,
         retained: &retained,
         hooks: message::hooks_of(view, source, &ids),
-        trailers: trailers(),
+        trailers: if skips_hooks {
+            format!("{}\n{SKIPS_HOOKS_TRAILER}: {name}", trailers())
+        } else {
+            trailers()
+        },
     };
     let message = message.to_string();
     let (parent, files, reverts, held) = (parent.clone(), revert.files, None, None);

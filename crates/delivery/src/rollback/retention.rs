@@ -46,6 +46,30 @@ pub(crate) fn retained(
     }
 }
 
+/// The kinds, beside workloads and credentials, that do nothing until something refers to them or
+/// that affect only a retained workload.
+const PASSIVE_KINDS: [&str; 12] = [
+    "ConfigMap",
+    "CustomResourceDefinition",
+    "GitSource",
+    "HorizontalPodAutoscaler",
+    "Namespace",
+    "PersistentVolume",
+    "PersistentVolumeClaim",
+    "PodDisruptionBudget",
+    "PriorityClass",
+    "RuntimeClass",
+    "Service",
+    "StorageClass",
+];
+
+/// Whether an object is known to neither restrict nor route, so that retaining it is harmless.
+pub(super) fn is_passive(key: &Key) -> bool {
+    runs_pods(key)
+        || is_credential(key)
+        || kinds::lookup(&key.kind).is_some() && PASSIVE_KINDS.contains(&key.kind.kind.as_str())
+}
+
 fn is_deletable(view: &View, object: &Object) -> bool {
     let key = object.key();
     runs_pods(key) && !data_use::has_state(view, object) || is_companion(key) || is_credential(key)

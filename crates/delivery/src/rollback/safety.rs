@@ -5,15 +5,17 @@
 //!    no pod of the failed version was ready and no container started with a new image.
 //! 2. A ConfigMap, Service, Ingress, autoscaler or disruption budget that serves only such
 //!    workloads returns with them.
-//! 3. Another workload or CronJob without data gets its earlier images back, or a hook its earlier
-//!    manifest.
+//! 3. Another workload or CronJob without data gets its earlier images and pod annotations back, or
+//!    a hook its earlier manifest.
 //! 4. An object that the commits created, and did not adopt, leaves Git; [`retention`] decides
-//!    whether it is deleted.
+//!    whether it is deleted. One that stays must be passive.
+//! 5. The configuration of workloads without data loses added keys that no ready pod has read.
 
 use std::collections::BTreeSet;
 
 use controller_core::stateful_set;
-use model::{Key, Object};
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use model::{Key, Object, Seal};
 use render::{Manifests, edit::Delta};
 use serde_json::Value;
 use state::View;
@@ -24,7 +26,7 @@ use super::{
 };
 use crate::{
     blocked::Obstacle,
-    data_use,
+    configuration_use, data_use,
     data_use::{DataUse, DataVolumes},
     fault::Fault,
     health,
@@ -71,7 +73,7 @@ impl RevertPlan<'_> {
         let mut changed = Vec::from_iter(changed_objects(self.running, self.planned));
         changed.sort_by_key(|key| !runs_pods(key));
         let versions = [self.running, self.planned];
-        let companions = changed.iter().filter(|key| is_companion(key));
+        let companions = changed.iter().filter(|key| is_companion(key) || key.is::<Secret>());
         let review = Review {
             plan: self,
             relations: Relations::new(self.view, &versions, companions),
@@ -122,7 +124,13 @@ impl Review<'_> {
                     "{key} existed before the commit adopted it, and would be removed instead of restored: revert the commit in Git"
                 ))
             }
+            (_, None) if self.retained.contains(key) && !retention::is_passive(key) => {
+                Err(format!(
+                    "{key} is new and may restrict or route, so neither keeping nor deleting it is known to be safe"
+                ))
+            }
             (_, None) => Ok(()),
+            (now, Some(next)) if self.removes_unused_keys(now.as_ref(), &next) => Ok(()),
             (_, Some(next)) if is_hook(&next) => Ok(()),
             (_, Some(next)) if runs_to_completion(&next) => Err(format!("{key} would run again")),
             (None, Some(_)) if crate::canaries::is_deferred(self.plan.view, key) => Ok(()),
@@ -151,6 +159,38 @@ impl Review<'_> {
         commits.any(|commit| commit.status.adopted.contains(&key.to_path()))
     }
 
+    /// Whether the fifth rule allows a change. A generated name changes with the keys, so then the
+    /// object is compared with its successor.
+    fn removes_unused_keys(&self, now: Option<&Object>, next: &Object) -> bool {
+        let RevertPlan { view, source, fault, running, planned, .. } = *self.plan;
+        let key = next.key();
+        if !(key.is::<ConfigMap>() || key.is::<Secret>()) || fault.commits.is_empty() {
+            return false;
+        }
+        let stem = |key: &Key| Some(key.to_path().rsplit_once('-')?.0.to_owned());
+        let is_successor = |other: &&Key| {
+            stem(other).is_some() && stem(other) == stem(key) && !planned.contains(other)
+        };
+        let successor =
+            || Some(running.object(self.plan.touched.iter().find(is_successor)?)?.object);
+        let Some(now) = now.cloned().or_else(successor).filter(|now| only_adds_keys(next, now))
+        else {
+            return false;
+        };
+        let users = self.relations.served_by(&now).unwrap_or_default();
+        // A pod that runs to completion does its work without becoming ready.
+        let is_plain_server = |user: &Key| {
+            view.object(user).is_some_and(|live| {
+                kinds::is_workload(user)
+                    && !runs_to_completion(live)
+                    && !data_use::has_state(view, live)
+            })
+        };
+        users.iter().any(|user| self.goes_back(user))
+            && users.iter().all(is_plain_server)
+            && !configuration_use::was_used(view, source, &fault.commits, now.key())
+    }
+
     fn check_workload(&self, now: &Object, next: &Object) -> Result<(), String> {
         let (key, view) = (now.key(), self.plan.view);
         let scaled = view.object(key).zip(next.view());
@@ -166,7 +206,7 @@ impl Review<'_> {
                 "{key} has persistent data, and its new version is already in use"
             ));
         }
-        let (now, next) = (without_images(now), without_images(next));
+        let (now, next) = (without_restorable(now), without_restorable(next));
         if now == next {
             return Ok(());
         }
@@ -226,7 +266,7 @@ impl Review<'_> {
             (None, None) => false,
             (Some(_), None) => !self.retained.contains(key),
             (_, Some(next)) if is_hook(&next) => true,
-            (None, Some(_)) => false,
+            (None, Some(_)) => crate::canaries::is_deferred(self.plan.view, key),
             (Some(now), Some(next)) => {
                 // With the same template, its pods have had the new configuration all along.
                 let has_own_rollout =
@@ -281,9 +321,35 @@ fn compared(object: &Object) -> Value {
     value
 }
 
-/// As [`compared`], also without the images and the pull policies that default from their tags.
-fn without_images(object: &Object) -> Value {
+/// Whether a ConfigMap or Secret differs from an earlier one only by more keys, and by its name.
+fn only_adds_keys(earlier: &Object, later: &Object) -> bool {
+    let [mut earlier, mut later] = [earlier, later].map(|object| {
+        let mut value = compared(object);
+        value["metadata"]["name"] = Value::Null;
+        value["metadata"]["annotations"][Seal::NAME] = Value::Null;
+        value
+    });
+    let keeps_all = ["data", "binaryData"].into_iter().all(|field| {
+        let after = later[field].take();
+        earlier[field]
+            .take()
+            .as_object()
+            .into_iter()
+            .flatten()
+            .all(|(name, value)| after[name] == *value)
+    });
+    keeps_all && earlier == later
+}
+
+/// As [`compared`], also without what the third rule restores: pod annotations, images, and the
+/// pull policies that default from their tags.
+fn without_restorable(object: &Object) -> Value {
     let mut value = compared(object);
+    let pod = template::pod_spec_pointer(object.key())
+        .and_then(|at| value.pointer_mut(at.strip_suffix("/spec")?));
+    if let Some(pod) = pod {
+        pod["metadata"]["annotations"] = Value::Null;
+    }
     let spec = template::pod_spec_pointer(object.key()).and_then(|at| value.pointer_mut(at));
     let Some(Value::Object(spec)) = spec else { return value };
     let lists = spec

@@ -3,6 +3,7 @@
 
 pub(crate) mod deletion;
 pub mod restoration;
+pub(crate) mod sizes;
 
 use std::collections::BTreeSet;
 

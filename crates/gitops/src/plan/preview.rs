@@ -125,6 +125,7 @@ pub(crate) fn plan_of(
     namespaces: &[String],
     now: Timestamp,
 ) -> PlanReport {
+    let additional_pods = delivery::canaries::additional_pods(view, &candidate);
     let mut wanted = std::mem::take(&mut candidate.wanted);
     wanted.retain(|desired| !candidate.skips(desired));
     let commit = Some(candidate.commit.to_string());
@@ -147,6 +148,7 @@ pub(crate) fn plan_of(
     let unbound = vet::unbound_claims(view, &wanted, &deletes, now);
     plan.warnings = [warnings, plan.warnings, clashes, unbound].concat();
     let mut found = forecast(view, &wanted, &deletes, now);
+    found.add_canaries(view, &wanted, &additional_pods, now);
     // A team may read this plan, so it names no pods outside the source's namespaces.
     let is_shown =
         |key: &Key| namespaces.is_empty() || namespaces.iter().any(|one| key.namespace == *one);

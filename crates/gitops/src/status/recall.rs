@@ -42,6 +42,14 @@ pub(crate) fn recalled(mirror: &Mirror) -> Result<(PreviousCluster, Vec<Object>)
         let record = canary::Release::import(&reader.read(file.blob)?);
         records.push(record.map_err(|cause| unreadable(&file.path, cause))?);
     }
+    let is_history = |path: &str| path.contains(canary::history::PREFIX);
+    for file in reader.files(&tip, report::canaries::CANARIES, &is_history, &unlimited)?.files {
+        let record = canary::history::VersionHistory::import(&reader.read(file.blob)?);
+        if record.is_none() {
+            tracing::warn!(event = "version history not restored", file = %file.path);
+        }
+        records.extend(record);
+    }
     Ok((recalled, records))
 }
 

@@ -89,7 +89,7 @@ pub(crate) fn compare(
         seen_at,
     };
     match purpose {
-        ReadPurpose::Again => admit::again(&mut facts),
+        ReadPurpose::Again => admit::add_retry_trailers(&mut facts),
         ReadPurpose::Rebased(_) => facts.spec.signed_by = None,
         _ => {}
     }

@@ -174,8 +174,10 @@ impl SourceRepository {
     }
 }
 
-fn git_commit(git::Commit { id, parents, subject, body, trailers, .. }: git::Commit) -> GitCommit {
-    GitCommit { id, parents, subject, body, trailers }
+fn git_commit(
+    git::Commit { id, parents, subject, message, trailers, .. }: git::Commit,
+) -> GitCommit {
+    GitCommit { id, parents, subject, message, trailers }
 }
 
 impl Repository for SourceRepository {

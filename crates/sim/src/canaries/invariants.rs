@@ -7,8 +7,9 @@ use canary::{
     analysis::{self, Verdict},
     versions,
 };
-use k8s_openapi::api::{apps::v1::ReplicaSet, discovery::v1::EndpointSlice};
+use k8s_openapi::api::{apps::v1::ReplicaSet, core::v1::Pod, discovery::v1::EndpointSlice};
 use kinds::canary::Split;
+use model::{Key, Object};
 use state::{Change, View};
 
 use crate::world::World;
@@ -34,6 +35,14 @@ impl World {
                     .filter(|_| release.is_unfinished())
                     .try_for_each(|one| stable_version(after, one, changes, earlier.is_some())),
             );
+            // A slice follows the record as it was before the entry.
+            let untested = earlier.filter(|one| one.status.phase != Phase::Promoted);
+            let written = changes.iter().filter(|change| !change.key.name.contains("-preview"));
+            let mut slices = written.filter_map(|change| change.new.as_ref()?.view());
+            let result = result
+                .and(untested.map_or(Ok(()), |one| {
+                    slices.try_for_each(|slice| traffic(before, one, slice))
+                }));
             if let Err(what) = result {
                 self.fail(format!("release of {}: {what}", release.commit));
             }
@@ -70,8 +79,7 @@ fn stable_version(
         "an object of the stable version is missing",
     )?;
     let desired = view.object(&member.deployment).map(versions::desired);
-    let canary =
-        versions::newest(view, &member.deployment).map(|set| format!("{}-", set.key().name));
+
     for change in changes.iter().filter(|_| has_existed) {
         require(member.copies().all(|key| key != change.key), "the stable configuration changed")?;
         if change.key == member.stable_key() {
@@ -79,28 +87,44 @@ fn stable_version(
                 .map(|set| set.as_ref()?.view::<ReplicaSet>()?.spec.replicas);
             require(new >= old.min(desired), "the stable version was scaled down")?;
         }
-        if let Some((slice, canary)) =
-            change.new.as_ref().and_then(|one| one.view::<EndpointSlice>()).zip(canary.as_ref())
-        {
-            let ready = slice
-                .endpoints
-                .iter()
-                .flatten()
-                .filter(|one| agent_core::network::rules::conditions(one).0);
-            let has = |set: &str| {
-                ready
-                    .clone()
-                    .flat_map(|one| &one.target_ref)
-                    .flat_map(|pod| &pod.name)
-                    .any(|pod| pod.starts_with(set))
-            };
+    }
+    Ok(())
+}
+
+/// Checks a slice that is written: a version that was not promoted gets at most the weight of its
+/// step. Only with a weight does it stand in for a stable version that has no ready pod.
+fn traffic(view: &View, release: &Release, slice: &EndpointSlice) -> Result<(), &'static str> {
+    let usable = slice
+        .endpoints
+        .iter()
+        .flatten()
+        .filter(|one| agent_core::network::rules::conditions(one) != (false, false));
+    let split = Split::of(slice);
+    for endpoint in usable {
+        let pod = endpoint.target_ref.as_ref().and_then(|pod| {
+            view.object(&Key::of::<Pod>(pod.namespace.as_ref()?, pod.name.as_ref()?))
+        });
+        let is_in = |set: Option<&Object>| {
+            set.is_some_and(|set| pod.and_then(Object::controller_uid) == Some(set.uid()))
+        };
+        if release.members.iter().any(|member| is_in(versions::newest(view, &member.deployment))) {
+            let allowed = release.status.steps.iter().take(release.status.step + 1).next_back();
+            let allowed = allowed.map_or(0, |step| step.weight).min(release.status.weight);
+            let weight = split
+                .as_ref()
+                .filter(|split| split.contains(endpoint))
+                .map_or(100, |split| split.weight);
             require(
-                Split::of(slice).is_some_and(|split| split.weight > 0)
-                    || !has(canary)
-                    || !has(&member.stable),
-                "the new version has traffic without a weight",
+                allowed > 0 && (weight <= allowed || pod.is_some_and(Object::is_terminating)),
+                "the new version gets more traffic than its step allows",
             )?;
         }
+        let mut abandoned =
+            release.retired.iter().filter(|set| versions::retired_by(view, set).is_some());
+        require(
+            !abandoned.any(|set| is_in(view.object(set))),
+            "an abandoned version gets traffic",
+        )?;
     }
     Ok(())
 }

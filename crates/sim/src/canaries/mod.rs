@@ -7,11 +7,12 @@ pub(crate) mod traffic;
 
 use std::collections::BTreeMap;
 
-use canary::Release;
+use canary::{Release, history::VersionHistory};
 use k8s_openapi::api::{
     apps::v1::Deployment,
     core::v1::{ConfigMap, Pod},
     discovery::v1::EndpointSlice,
+    policy::v1::PodDisruptionBudget,
 };
 use kinds::canary::{Split, stable_copy_name};
 use model::{Key, NodeName, Object};
@@ -94,7 +95,9 @@ impl World {
             .filter(|(path, _)| path.starts_with(report::canaries::CANARIES));
         for object in Vec::from_iter(
             files
-                .filter_map(|(_, file)| Release::import(file).ok())
+                .filter_map(|(_, file)| {
+                    Release::import(file).ok().or_else(|| VersionHistory::import(file))
+                })
                 .filter(|one| view.object(one.key()).is_none()),
         ) {
             drop(self.write(vec![Op::Put { object, expect: Expect::Absent, part: Part::Main }]));
@@ -102,7 +105,7 @@ impl World {
     }
 }
 
-/// The releases, and for each Service its ready pods with their image and configuration.
+/// The releases, the ready pods of each Service with their image and configuration, and budgets.
 fn describe(view: &View) -> String {
     let mut text = String::from_iter(
         canary::active(view).map(|one| format!("{} {}\n", one.commit, one.status)),
@@ -137,6 +140,10 @@ fn describe(view: &View) -> String {
             Vec::from_iter(versions.iter().map(|(version, count)| format!("{count} × {version}")))
                 .join(", ")
         );
+    }
+    for (object, budget) in view.list::<PodDisruptionBudget>(None) {
+        let allowed = budget.status.as_ref().and_then(|status| status.disruptions_allowed);
+        text += &format!("{} allows {}\n", object.key(), allowed.unwrap_or(0));
     }
     text
 }

@@ -6,7 +6,7 @@ const SETUP: &str = "servers 3; nodes a b; config settings level=0; deploy web r
     deploy api canary=blue-green; service web; service api; commit first; settle";
 
 /// `#` is the number of the action, and `?` one of three values.
-const ACTIONS: [&str; 18] = [
+const ACTIONS: [&str; 25] = [
     "deploy web image=web:?; commit c#",
     "deploy api image=api:?; commit c#",
     "deploy web image=web:#; deploy api image=api:#; commit c#",
@@ -24,10 +24,18 @@ const ACTIONS: [&str; 18] = [
     "remote down; try canary abort web; wait 5s; remote up",
     "try drain a; wait 3s; try uncordon a",
     "try delete any #",
+    "autoscaler web 4; commit c#; wait 1s; try canary autoscale ?00",
+    "quota pods 8; commit c#",
+    "commit c# | Retry-Failed: yes",
+    "try rollback as r#",
+    "deploy web image=web:#; commit c#; wait 5s; try canary full web; wait ?s; try revert c# as r#",
+    "agent stop a; try canary traffic ?0s 0; agent start a",
+    "power off b; try canary traffic 15s 0; power on b",
     "wait 10s; lose cluster; start servers; wait 40s",
 ];
 
-const END: &str = "wait 2m; config settings level=9; deploy web image=web:last replicas=2; deploy api image=api:last; commit last; \
+const END: &str = "wait 2m; try remove web-autoscaler.yaml; try remove pods-quota.yaml; \
+    config settings level=9; deploy web image=web:last replicas=2; deploy api image=api:last; commit last; \
     wait 3m; try canary full web; wait 12m; settle";
 
 #[test]

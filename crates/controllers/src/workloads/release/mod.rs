@@ -8,9 +8,15 @@ mod helpers;
 
 use std::collections::BTreeSet;
 
-use canary::{Action, Member, Phase, Release, RolloutStage, progress::DRAIN_SECONDS, versions};
+use canary::{
+    Action, Member, Phase, Release, RolloutStage,
+    history::{self, VersionHistory},
+    progress::DRAIN_SECONDS,
+    versions,
+};
 use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::api::{
+    apps::v1::Deployment,
     coordination::v1::Lease,
     core::v1::{Event, Node, Pod},
 };
@@ -25,7 +31,8 @@ pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all
 
 fn all(view: &View) -> BTreeSet<Key> {
     let deleted = helpers::orphaned_previews(view).map(|(record, _)| record);
-    canary::records(view).map(|(record, _)| record.key().clone()).chain(deleted).collect()
+    let records = canary::records(view).map(|(record, _)| record).chain(history::records(view));
+    records.map(|record| record.key().clone()).chain(deleted).collect()
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
@@ -45,10 +52,20 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
             || release.awaits_promotion()
             || is_near(release)
     });
-    concerned.map(|(record, _)| record.key().clone()).collect()
+    let is_deleted = key.is::<Deployment>() && change.new.is_none();
+    let history = is_deleted.then(|| view.object(&history::key_for(key))).flatten();
+    concerned.map(|(record, _)| record).chain(history).map(|record| record.key().clone()).collect()
 }
 
 fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    if history::is_record(key) {
+        let mut batch = Batch::default();
+        let is_orphaned = |record: &&Object| {
+            VersionHistory::read(record).is_some_and(|one| one.is_orphaned(view))
+        };
+        view.object(key).filter(is_orphaned).into_iter().for_each(|record| batch.delete(record));
+        return batch.into_result(None);
+    }
     let Some((record, release)) =
         view.object(key).and_then(|record| Some((record, Release::of(record)?)))
     else {
@@ -120,10 +137,13 @@ fn publish(view: &View, release: &Release) -> Vec<Command> {
     let Some((object, commit)) = object.zip(view.commit(&release.commit)) else {
         return Vec::new();
     };
-    // A commit that is applied again has a new release.
-    let is_replaced = release.members.is_empty()
-        && canary::active(view)
-            .any(|other| other.commit == release.commit && other.name != release.name);
+    // A commit that is applied again has a new release, and one without steps may run beside it.
+    let rank =
+        |one: &Release| (!one.status.steps.is_empty(), !one.members.is_empty(), one.name.clone());
+    let is_replaced = canary::active(view)
+        .any(|other| other.commit == release.commit && rank(other) > rank(release))
+        || release.status.steps.is_empty()
+            && commit.status.canary.as_ref().is_some_and(|shown| !shown.steps.is_empty());
     if is_replaced || commit.status.canary.as_deref() == Some(&release.status) {
         return Vec::new();
     }

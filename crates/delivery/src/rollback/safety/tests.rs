@@ -202,6 +202,32 @@ fn workload_that_is_rolled_out_gets_only_its_images_back() {
 }
 
 #[test]
+fn workload_without_data_gets_its_pod_annotations_back() {
+    let annotated = |workload: &Value, sum: &str| {
+        let metadata = json!({"annotations": {"checksum/config": sum}});
+        [with(workload.clone(), json!({"spec": {"template": {"metadata": metadata}}}))]
+    };
+    let worker = app("worker", "worker:1", json!({}));
+    assert_allowed(&annotated(&worker, "1"), &annotated(&worker, "2"));
+    let db = with_volume("db", "db:1", claim("db"), false);
+    assert_blocked(&annotated(&db, "1"), &annotated(&db, "2"), "db has persistent data");
+}
+
+#[test]
+fn added_key_of_a_secret_goes_but_a_changed_one_needs_a_person() {
+    let version = |image, name: &str, data: Value| {
+        let web = app("web", image, json!({"envFrom": [{"secretRef": {"name": name}}]}));
+        [web, object("v1", "Secret", name, json!({"stringData": data}))]
+    };
+    let before = version("web:1", "web-1a", json!({"token": "a"}));
+    for name in ["web-1a", "web-2b"] {
+        assert_allowed(&before, &version("web:2", name, json!({"token": "a", "mail": "b"})));
+        let rotated = version("web:2", name, json!({"token": "c", "mail": "b"}));
+        assert_blocked(&before, &rotated, "Secret default/web-1a");
+    }
+}
+
+#[test]
 fn workload_has_data_if_either_version_can_write_to_a_lasting_volume() {
     let nfs = json!({"nfs": {"server": "files", "path": "/"}});
     for volume in [claim("db"), json!({"hostPath": {"path": "/srv"}}), nfs] {
@@ -286,11 +312,15 @@ fn created_objects_are_deleted_only_if_harmless_and_not_needed() {
     db_with_config["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
         uses_config()["envFrom"].take();
     let (reasons, retained) =
-        review(&[], &[db_with_config, config("1"), service("db", 80), policy, role("get")]);
+        review(&[], &[db_with_config, config("1"), service("db", 80), role("get")]);
     assert_eq!(reasons, [""; 0]);
     let mut retained: Vec<&str> = retained.iter().filter_map(|key| key.split(' ').next()).collect();
     retained.sort_unstable();
-    assert_eq!(retained, ["ConfigMap", "Deployment", "NetworkPolicy", "Service"]);
+    assert_eq!(retained, ["ConfigMap", "Deployment", "Service"]);
+
+    assert_blocked(&[], &[policy], "NetworkPolicy default/closed is new and may restrict");
+    let quota = object("v1", "ResourceQuota", "few", json!({"spec": {"hard": {"pods": "9"}}}));
+    assert_blocked(&[], &[quota], "ResourceQuota default/few is new and may restrict");
 
     let routed = [ingress("a.example.org")];
     let (_, retained) = review(&routed, &[ingress("a.example.org"), service("web", 80)]);
