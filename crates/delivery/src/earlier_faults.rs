@@ -11,7 +11,7 @@ use kinds::{CommitState, CommitStatus, RolloutState};
 use model::Key;
 use state::{DesiredObject, View};
 
-use crate::{health, rollout_status::Unready};
+use crate::{health, order, rollout_status::Unready};
 
 /// Maximum number of faults that a commit lists; further ones count against it.
 const FAULTS_MAX: usize = 500;
@@ -35,6 +35,11 @@ pub(crate) fn before(view: &View, source: &str, changed: &[&DesiredObject]) -> B
         if !is_only_moved || view.is_hook(object.key()) {
             faults.remove(object.key());
         }
+    }
+    // A commit that only marks hooks as done starts the workloads that waited for them.
+    if !changed.is_empty() && changed.iter().all(|one| one.origin.ended.is_some()) {
+        faults
+            .retain(|key| view.object(key).is_none_or(|one| order::hold_back(view, one).is_none()));
     }
     faults.retain(|key| view.origin_in(source, key).is_some());
     faults.iter().take(FAULTS_MAX).map(Key::to_path).collect()

@@ -220,7 +220,8 @@ impl<'a> CommitEvaluation<'a> {
         candidate.on_failure = failure::on_failure(trailers)
             .map_err(|problem| problems.push(problem))
             .unwrap_or_default();
-        candidate.canary = CanaryRequest::of(trailers, per_commit, problems);
+        candidate.canary =
+            CanaryRequest::of(trailers, per_commit, failure::requests_retry(trailers), problems);
         if !per_commit.settings.is_empty() {
             let deadlines = per_commit
                 .settings

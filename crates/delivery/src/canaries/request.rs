@@ -4,7 +4,7 @@ use canary::settings::Plan;
 use model::Problem;
 use state::DesiredObject;
 
-use crate::{candidate::PerCommit, failure, purpose};
+use crate::{candidate::PerCommit, purpose};
 
 /// The trailer with the steps for all Deployments that a commit changes.
 pub const TRAILER: &str = "Deploy-Canary";
@@ -34,6 +34,7 @@ impl CanaryRequest {
     pub(crate) fn of(
         trailers: &[(String, String)],
         per_commit: &PerCommit,
+        requests_retry: bool,
         problems: &mut Vec<Problem>,
     ) -> Self {
         let own = purpose::trailer(trailers, TRAILER);
@@ -51,7 +52,7 @@ impl CanaryRequest {
             plan: plans.min_by_key(Plan::risk),
             skips: each.iter().all(|text| *text == Some(SKIP)),
             only_adds_caution: per_commit.has_misplaced_steps,
-            retries: !is_automatic_rollback && failure::requests_retry(trailers),
+            retries: !is_automatic_rollback && requests_retry,
             is_automatic_rollback,
             resumed: Vec::new(),
         }
