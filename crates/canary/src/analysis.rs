@@ -6,7 +6,7 @@
 //! a probability of at most `RISK`, however often the test is repeated while requests arrive.
 
 use k8s_openapi::api::batch::v1::CronJob;
-use kinds::canary::Traffic;
+use kinds::canary::{LatencyHistogram, Traffic};
 use serde::{Deserialize, Serialize};
 use state::{Ending, View};
 
@@ -28,6 +28,9 @@ const SLOW_MS_MIN: f64 = 32.0;
 
 /// By how much the canary's share of slow requests may exceed the stable version's.
 const SLOW_INCREASE_MAX: f64 = 0.1;
+
+/// The same for redirects, of which a new version may add some on purpose.
+const REDIRECT_INCREASE_MAX: f64 = 0.1;
 
 /// The result of an analysis with its evidence, from the best to the worst. The text of an open
 /// result has no counts, because each change of it is written to Git.
@@ -133,13 +136,18 @@ pub fn of_traffic(both: &[Traffic; 2], settings: &Settings) -> Verdict {
     let tolerance = settings.max_error_increase;
     let errors = Comparison::new(both, |one| one.errors).judge(tolerance, "failed");
     // Clients cause these too, often at a rate that varies by more than the tolerance.
-    let by_clients = |count: fn(&Traffic) -> u64, what| {
+    let by_clients = |count: fn(&Traffic) -> u64, tolerance: f64, what| {
         let comparison = Comparison::new(both, count);
         comparison.judge(tolerance + comparison.noise(), what)
     };
     let outcomes = errors
-        .unless(by_clients(|one| one.rejected, "got a client error"))
-        .unless(by_clients(|one| one.canceled, "were canceled by the client"));
+        .unless(by_clients(|one| one.rejected, tolerance, "got a client error"))
+        .unless(by_clients(
+            |one| one.redirected,
+            tolerance.max(REDIRECT_INCREASE_MAX),
+            "were redirected",
+        ))
+        .unless(by_clients(|one| one.canceled, tolerance, "were canceled by the client"));
     // Failures need no minimum, but the first requests of a process are often slow.
     if matches!(outcomes, Verdict::Failed(_)) {
         return outcomes;
@@ -150,7 +158,9 @@ pub fn of_traffic(both: &[Traffic; 2], settings: &Settings) -> Verdict {
             "waiting until each version has served {count} requests"
         ));
     }
-    let outcomes = outcomes.unless(of_latency(both, settings));
+    let outcomes = outcomes
+        .unless(of_latency(both, |one| &one.latency, settings))
+        .unless(of_latency(both, |one| &one.duration, settings));
     let hanging = Comparison::new(both, |one| one.in_flight);
     if hanging.increase() > tolerance + hanging.noise() {
         return outcomes.and(Verdict::Pending(
@@ -160,9 +170,14 @@ pub fn of_traffic(both: &[Traffic; 2], settings: &Settings) -> Verdict {
     outcomes
 }
 
-fn of_latency(both @ [stable, _]: &[Traffic; 2], settings: &Settings) -> Verdict {
-    let slow_ms = SLOW_MS_MIN.max(stable.p90_ms().unwrap_or(0.0) * settings.max_latency_factor);
-    Comparison::new(both, |one| one.slower_than(slow_ms))
+fn of_latency(
+    both @ [stable, _]: &[Traffic; 2],
+    times: fn(&Traffic) -> &LatencyHistogram,
+    settings: &Settings,
+) -> Verdict {
+    let slow_ms =
+        SLOW_MS_MIN.max(times(stable).p90_ms().unwrap_or(0.0) * settings.max_latency_factor);
+    Comparison::new(both, |one| times(one).slower_than(slow_ms))
         .judge(SLOW_INCREASE_MAX, &format!("took more than {slow_ms:.0} ms"))
 }
 

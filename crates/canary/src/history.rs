@@ -21,14 +21,15 @@ const DATA_KEY: &str = "versions.json";
 /// Maximum number of stable values of each part, and of attempts.
 const ENTRIES_MAX: usize = 10;
 
-/// The part of a [`Fingerprint`] for the whole pod template.
-pub const TEMPLATE: &str = "template";
-
-/// The part for the pod spec without the names of its configuration. Unlike the template, it stays
-/// the same when a generated name or a checksum changes.
+/// The part of a [`Fingerprint`] by which an attempt is recognized: the pod spec without the names
+/// of its configuration. It stays the same when a generated name or a checksum changes.
 pub const PROGRAM: &str = "program";
 
-/// The digests of the parts of a version: those two, and each ConfigMap and Secret by its path.
+/// The part for the labels and annotations of the pod template.
+pub const METADATA: &str = "metadata";
+
+/// The digests of the parts of a version: those two, its `images`, the rest of its pod `spec`, and
+/// each ConfigMap and Secret by its path.
 pub type Fingerprint = BTreeMap<String, String>;
 
 /// The versions of one Deployment.
@@ -151,17 +152,32 @@ impl VersionHistory {
         parts.retain(|part, digest| {
             part == PROGRAM || !is_new_program && !self.is_current(part, digest)
         });
-        self.attempts.retain(|earlier| earlier.parts != parts);
+        let earlier = self.attempts.extract_if(.., |earlier| earlier.parts == parts).last();
+        let aborted_in =
+            aborted_in.map(|now| earlier.and_then(|one| one.aborted_in).unwrap_or(now));
+        // What takes steps goes forward, and must be promoted again.
+        for (part, values) in &mut self.stable {
+            if values.last() != version.get(part) {
+                values.retain(|value| Some(value) != version.get(part));
+            }
+        }
         push_limited(&mut self.attempts, ReleaseAttempt { parts, plan, aborted_in });
     }
 
-    /// Whether each part of a version was stable, and was not rolled back. Configuration that is
-    /// forgotten comes with its template.
-    pub fn was_stable(&self, version: &Fingerprint) -> bool {
-        !self.stable.is_empty()
-            && version
-                .iter()
-                .all(|(part, digest)| self.stable.get(part).is_none_or(|all| all.contains(digest)))
+    /// How many stable versions back a version is, by its oldest part; `None` if a part was never
+    /// stable, or was rolled back. Configuration that is forgotten comes with its template.
+    pub fn distance(&self, version: &Fingerprint) -> Option<usize> {
+        let of_part = |(part, digest): (&String, &String)| match self.stable.get(part) {
+            Some(values) => values.iter().rev().position(|value| value == digest),
+            None => (!self.stable.is_empty()).then_some(0),
+        };
+        let mut parts =
+            version.iter().filter(|(part, _)| ![PROGRAM, METADATA].contains(&part.as_str()));
+        match parts.try_fold(0, |oldest, part| Some(of_part(part)?.max(oldest)))? {
+            // Chart labels and checksums count only if nothing else changes.
+            0 => of_part(version.get_key_value(METADATA)?),
+            distance => Some(distance),
+        }
     }
 
     /// The last attempt with a version, unless what it brought is stable now.
@@ -174,7 +190,7 @@ impl VersionHistory {
 
     /// Whether a change of versions undoes what a release has brought.
     pub fn undoes_release(&self, from: &Fingerprint, to: &Fingerprint) -> bool {
-        self.was_stable(to)
+        self.distance(to).is_some()
             && self.attempts.iter().any(|attempt| attempt.matches(from) && !attempt.matches(to))
     }
 

@@ -31,7 +31,8 @@ fn is_aborted(seed: &mut u64, bad: &[RequestOutcome], versions: [(f64, f64); 2])
                 let took = Duration::from_micros(
                     (-versions[at].1 * 1000.0 * (1.0 - random(seed)).ln()) as u64,
                 );
-                both[at].count(took);
+                both[at].count(took / 100);
+                both[at].duration.count(took);
                 if let Some(outcome) = bad.get((random(seed) / versions[at].0) as usize) {
                     both[at].record(*outcome);
                 }
@@ -72,6 +73,9 @@ fn analysis_aborts_versions_with_more_errors_or_latency() {
             );
         }
     }
+    let mut redirects =
+        |rate| is_aborted(&mut seed, &[RequestOutcome::Redirected], [(0.0, 5.0), (rate, 5.0)]);
+    assert_eq!([redirects(0.02), redirects(1.0)], [false, true]);
     assert!(
         !is_aborted(&mut seed, &BAD, [(0.05, 1.0), (0.0, 5.0)]),
         "fewer errors, and still fast"

@@ -51,7 +51,10 @@ impl DataVolumes {
         let templates = object.view::<StatefulSet>().into_iter().flat_map(stateful_set::templates);
         Self {
             mounts: mounts.collect(),
-            claim_templates: templates.filter(|c| names.contains(name_of(c))).cloned().collect(),
+            claim_templates: templates
+                .filter(|c| names.contains(name_of(c)))
+                .map(without_size)
+                .collect(),
             volumes: volumes.cloned().collect(),
         }
     }
@@ -64,6 +67,13 @@ impl DataVolumes {
 /// Whether the pods of an object can write to a PVC, a host path or an NFS export.
 pub(crate) fn has_data(object: &Object) -> bool {
     !DataVolumes::of(object).is_empty()
+}
+
+/// A PVC that grows is the same volume.
+fn without_size(claim: &PersistentVolumeClaim) -> PersistentVolumeClaim {
+    let mut claim = claim.clone();
+    claim.spec.get_or_insert_default().resources = None;
+    claim
 }
 
 fn name_of(claim: &PersistentVolumeClaim) -> &str {

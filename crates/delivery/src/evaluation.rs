@@ -77,6 +77,7 @@ impl<'a> CommitEvaluation<'a> {
         // Hooks run again, even when they have not changed.
         always_compared
             .extend(view.hooks().filter(|key| view.origin_in(&name, key).is_some()).cloned());
+        always_compared.extend(storage::sizes::with_warnings(view, &name).cloned());
         let warnings = manifests.warnings();
         Self {
             view,

@@ -127,16 +127,38 @@ pub(crate) fn membership(view: &View, source: &str, key: &Key) -> Option<Members
     };
     let unreleased =
         configuration.iter().chain([key]).flat_map(|one| since_stable(view, source, key, one));
+    let promoted_at = last_promotion(view, source, key);
+    let is_untested = |id: &&CommitId| {
+        promoted_at.is_none()
+            || view
+                .commit_of(source, id)
+                .is_some_and(|commit| commit.status.timings.admitted_at > promoted_at)
+    };
     Some(Membership {
         owner: newest.last()?.clone(),
         commits: lists
             .iter()
             .flat_map(|(_, commits)| commits.iter())
             .chain(unreleased)
+            .filter(is_untested)
             .cloned()
             .collect(),
         is_by_configuration: own.is_none() && canary::of_deployment(view, key).is_none(),
     })
+}
+
+/// For a Deployment in an unfinished release: when the commit of its last promotion was applied. It
+/// is not at fault, even if its rolling update was interrupted.
+fn last_promotion(view: &View, source: &str, key: &Key) -> Option<i64> {
+    let (_, member) = canary::of_deployment(view, key).filter(|(one, _)| one.is_unfinished())?;
+    let name = member.name();
+    let promoted = view.commits_of(source).map(|(.., commit)| &commit.status).filter(|status| {
+        status
+            .canary
+            .iter()
+            .any(|one| one.phase == canary::Phase::Promoted && one.deployments.contains(&name))
+    });
+    promoted.filter_map(|status| status.timings.admitted_at).max()
 }
 
 /// A Deployment belongs to the commit that retries its release, although that has not changed it.

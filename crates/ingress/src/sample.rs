@@ -15,8 +15,9 @@ use super::counts::Counts;
 pub(super) struct RequestSample {
     counts: Arc<Counts>,
     route: Arc<Route>,
-    /// When the request arrived, until its latency is counted.
-    began: Option<Instant>,
+    began: Instant,
+    /// Whether its latency is counted.
+    is_counted: bool,
     /// The outcome if the response ends now.
     outcome: RequestOutcome,
     /// Whether the status is still to come, in the trailers.
@@ -27,7 +28,7 @@ impl RequestSample {
     pub(super) fn start(counts: Arc<Counts>, route: Arc<Route>, began: Instant) -> Self {
         counts.update_version(&route, |traffic| traffic.in_flight += 1);
         let outcome = RequestOutcome::Canceled;
-        Self { counts, route, began: Some(began), outcome, awaits_grpc_status: false }
+        Self { counts, route, began, is_counted: false, outcome, awaits_grpc_status: false }
     }
 
     /// Counts the request, and keeps the sample if the outcome depends on the body.
@@ -35,14 +36,15 @@ impl RequestSample {
         let outcome = match response.status().as_u16() {
             500.. => Some(RequestOutcome::Failed),
             400.. => Some(RequestOutcome::Rejected),
+            301..=303 | 307 | 308 => Some(RequestOutcome::Redirected),
             _ => grpc_outcome(response.headers()),
         };
         if let Some(outcome) = outcome {
             self.outcome = outcome;
             return None;
         }
-        let took = self.began.take()?.elapsed();
-        self.counts.update_version(&self.route, |traffic| traffic.count(took));
+        self.is_counted = true;
+        self.counts.update_version(&self.route, |traffic| traffic.count(self.began.elapsed()));
         self.awaits_grpc_status = response.headers().get(CONTENT_TYPE).is_some_and(is_grpc);
         Some(self)
     }
@@ -65,8 +67,12 @@ impl RequestSample {
 impl Drop for RequestSample {
     fn drop(&mut self) {
         self.counts.update_version(&self.route, |traffic| {
-            if let Some(began) = self.began {
-                traffic.count(began.elapsed());
+            let took = self.began.elapsed();
+            if !self.is_counted {
+                traffic.count(took);
+            }
+            if self.outcome == RequestOutcome::Succeeded {
+                traffic.duration.count(took);
             }
             traffic.record(self.outcome);
             traffic.in_flight = traffic.in_flight.saturating_sub(1);

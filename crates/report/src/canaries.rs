@@ -143,6 +143,6 @@ fn version(view: &View, release: &Release, member: &Member, version: Version) ->
         available: versions::available(set),
         requests: traffic.requests(),
         errors: traffic.errors,
-        p90_ms: traffic.p90_ms(),
+        p90_ms: traffic.latency.p90_ms(),
     }
 }

@@ -91,6 +91,77 @@ fn every_script_gives_what_it_says() {
     assert!(wrong.is_empty(), "{}\n\nUPDATE_EXPECT=1 writes them anew", wrong.join("\n\n"));
 }
 
+/// The beginnings of the names of the scripts about the delivery of commits.
+const DELIVERY_SCRIPTS: [&str; 9] = [
+    "broken-image",
+    "canary",
+    "crash-loop",
+    "deadline",
+    "hook",
+    "order",
+    "revert",
+    "rollback",
+    "trailers",
+];
+
+/// The commands that name paths, or that the simulator has only for the main source.
+const MAIN_COMMANDS: [&str; 15] = [
+    "file",
+    "folder",
+    "force-push",
+    "lose",
+    "main",
+    "on-failure",
+    "outcome",
+    "path-deadline",
+    "remove",
+    "restart",
+    "rollback",
+    "scale",
+    "show",
+    "source",
+    "write",
+];
+
+/// With its files in a second source or in a unit, a script scales and reverts as in `main`.
+#[test]
+fn delivery_scripts_decide_alike_for_a_source_and_a_unit() {
+    let decisions = |text: &str| {
+        let events = text
+            .lines()
+            .filter_map(|line| Some(line.strip_prefix("t=")?.split_once(' ')?.1.trim()));
+        Vec::from_iter(
+            events
+                .filter(|event| event.starts_with("scale ") || event.starts_with("push "))
+                .map(str::to_owned),
+        )
+    };
+    let is_for_main =
+        |line: &str| line.split_once(' ').is_some_and(|(word, _)| MAIN_COMMANDS.contains(&word));
+    let mut all = scripts();
+    all.retain(|path| {
+        let name = path.file_name().unwrap().to_string_lossy();
+        let text = fs::read_to_string(path).unwrap();
+        DELIVERY_SCRIPTS.iter().any(|start| name.starts_with(start))
+            && !text.lines().any(is_for_main)
+            && !decisions(&text).is_empty()
+    });
+    assert!(all.len() >= 30, "only {} scripts were found", all.len());
+    on_two_threads(|at| {
+        let Some(path) = all.get(at) else { return false };
+        let text = fs::read_to_string(path).unwrap();
+        for option in ["", " atomic=unit"] {
+            let setup = format!(
+                "\nmain cluster\nfolder cluster\nsource apps path=apps{option}\nfolder apps/shop\nnodes "
+            );
+            let moved = text.replacen("\nnodes ", &setup, 1);
+            assert_ne!(moved, text, "{path:?} has no nodes");
+            assert_eq!(decisions(&sim::run(&moved).unwrap()), decisions(&text), "{path:?}{option}");
+        }
+        true
+    });
+}
+
 /// The first line that differs.
 fn difference(before: &str, now: &str) -> String {
     let mut lines = before.lines().zip(now.lines()).enumerate();

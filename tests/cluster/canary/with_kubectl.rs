@@ -48,8 +48,12 @@ fn rollout_status_and_undo_follow_the_release() {
     reverted(&w);
 
     // The previous revision is the stable version, although v3 came after it.
-    until_paused(&w, &push(&w, &web("v3"), "blue-green"));
+    let abandoned = push(&w, &web("v3"), "blue-green");
+    until_paused(&w, &abandoned);
     until_paused(&w, &push(&w, &web("v4"), "blue-green"));
+    let preview = w.mainstay(1, &["rollback", &abandoned, "--dry-run", &admin]);
+    let preview = String::from_utf8([preview.stdout, preview.stderr].concat()).unwrap();
+    assert!(preview.contains("that was not promoted"), "{preview}");
     let mut pooled = connect(2, NODE_PORT).unwrap();
     assert_eq!(pooled.send("GET /", "", "").unwrap().body, "v1\n");
     decide(&w, "promote");

@@ -140,7 +140,10 @@ fn source_setting_selects_a_chart() {
         .world
         .until("it runs", || cluster.get("deploy shop -n free", "..env[0].value") == "team");
     cluster.kubectl("scale deploy/shop -n free --replicas=2").unwrap();
-    assert_has(&cluster.world.git(&["show", "main:charts/shop/values.yaml"]), "replicaCount: 2");
+    // An operational write may be applied before it is pushed.
+    cluster.world.until("the write is pushed", || {
+        cluster.world.git(&["show", "main:charts/shop/values.yaml"]).contains("replicaCount: 2")
+    });
     assert_has(
         &cluster.kubectl("label deploy/shop -n free a=b").unwrap_err(),
         "charts/shop/values.yaml",

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use canary::{
     Member, Phase, RolloutStage,
-    history::{self, Fingerprint, PROGRAM, TEMPLATE, VersionHistory},
+    history::{self, Fingerprint, METADATA, PROGRAM, VersionHistory},
     versions::{self, CONFIG_REVISION, HASH_LABEL, available, has_template},
 };
 use k8s_openapi::api::{
@@ -157,7 +157,15 @@ impl<'a> VersionChanges<'a> {
         for map in &mut entries {
             map.retain(|name, _| name != HASH_LABEL && !RESTART_MARKERS.contains(&name.as_str()));
         }
-        parts.insert(TEMPLATE.to_owned(), digest(&json!([entries, template.spec]).to_string()));
+        let mut spec = template.spec.unwrap_or_default();
+        let containers = spec.init_containers.iter_mut().flatten().chain(&mut spec.containers);
+        let images =
+            Vec::from_iter(containers.map(|one| (one.image.take(), one.image_pull_policy.take())));
+        for (part, value) in
+            [("images", json!(images)), (METADATA, json!(entries)), ("spec", json!(spec))]
+        {
+            parts.insert(part.to_owned(), digest(&value.to_string()));
+        }
         parts.insert(PROGRAM.to_owned(), digest(&program));
         parts
     }

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use canary::{Action, Phase, Release, sizing::CanarySizing, versions};
 use kinds::{CommitHold, RolloutState};
-use model::{Key, NodeName, Object, Problem, Timestamp};
+use model::{CommitId, Key, NodeName, Object, Problem, Timestamp};
 use state::{Origin, View};
 
 pub use self::request::{CanaryRequest, TRAILER};
@@ -49,6 +49,26 @@ pub fn has_aborted(view: &View, source: &str) -> bool {
     canary::active(view).any(|one| {
         one.commit.source == source && one.status.phase == Phase::Aborted && one.is_unfinished()
     })
+}
+
+/// For a manual rollback: the Deployments whose version in its target was never promoted.
+pub(crate) fn unpromoted_in(view: &View, source: &str, target: &CommitId) -> Vec<Problem> {
+    let admitted_at = |id| view.commit_of(source, id)?.status.timings.admitted_at;
+    let unfinished =
+        canary::active(view).filter(|one| one.commit.source == source && one.is_unfinished());
+    let members = unfinished
+        .flat_map(|release| &release.members)
+        .filter(|member| admitted_at(target) > admitted_at(&member.stable_commit));
+    let warning = |member: &canary::Member| {
+        let message = format!(
+            "{} has a version of {} that was not promoted; the last commit with its stable version is {}",
+            target.short(),
+            member.deployment,
+            member.stable_commit.short()
+        );
+        Problem { message, ..Problem::default() }
+    };
+    members.map(warning).collect()
 }
 
 /// The freeze that covers a Deployment of a release.

@@ -19,6 +19,10 @@ pub struct CanaryRequest {
     pub(super) plan: Option<Plan>,
     /// Whether a person wants the changes without steps, even in the middle of a release.
     pub(super) skips: bool,
+    /// Whether all of them ask for steps, so that these are also meant for an earlier version.
+    pub(super) insists: bool,
+    /// Whether any of them asks to skip the steps.
+    pub(super) has_skip: bool,
     /// Whether the steps give way to more cautious ones in a manifest.
     pub(super) only_adds_caution: bool,
     /// Whether a person wants an aborted version to be tried again.
@@ -51,6 +55,9 @@ impl CanaryRequest {
         Self {
             plan: plans.min_by_key(Plan::risk),
             skips: each.iter().all(|text| *text == Some(SKIP)),
+            insists: !per_commit.has_misplaced_steps
+                && each.iter().all(|text| text.is_some_and(|text| text != SKIP)),
+            has_skip: each.contains(&Some(SKIP)),
             only_adds_caution: per_commit.has_misplaced_steps,
             retries: !is_automatic_rollback && requests_retry,
             is_automatic_rollback,

@@ -1,6 +1,6 @@
 //! Decides which release a commit starts, and which ones it supersedes.
 //!
-//! A version that was stable before takes no steps, a new one takes them, and an aborted one needs
+//! The previous stable version takes no steps, a new one takes them, and an aborted one needs
 //! a retry. A commit that changes the version of any member supersedes the release. Members that go
 //! back leave it; the others start again at the first step, against the same stable version.
 
@@ -13,6 +13,7 @@ use canary::{
     sizing::CanarySizing,
     versions::{self, CONFIG_REVISION, available, has_template},
 };
+use k8s_openapi::api::apps::v1::Deployment;
 use kinds::{CommitPurpose, canary::CanaryStatus};
 use model::{CommitId, Key, Object, Problem, Timestamp};
 use state::{DesiredObject, View};
@@ -55,11 +56,28 @@ struct Transition {
     history: VersionHistory,
     from: Fingerprint,
     to: Fingerprint,
+    /// Whether it returns to a stable version, without steps.
+    goes_back: bool,
 }
 
 impl Transition {
-    fn goes_back(&self) -> bool {
-        self.history.was_stable(&self.to)
+    fn new(
+        history: VersionHistory,
+        from: Fingerprint,
+        to: Fingerprint,
+        candidate: &Candidate,
+    ) -> Self {
+        let goes_back = match history.distance(&to) {
+            Some(0) => true,
+            _ if candidate.canary.insists => false,
+            Some(1) => true,
+            // An older version may also come from a stale branch.
+            Some(_) => {
+                candidate.purpose == CommitPurpose::Rollback || !candidate.reverts.is_empty()
+            }
+            None => false,
+        };
+        Self { history, from, to, goes_back }
     }
 }
 
@@ -149,10 +167,13 @@ impl Planner<'_> {
     fn transition(&mut self, key: &Key) -> Option<&mut Transition> {
         let changes = &self.changes;
         let (live, next) = self.view.object(key).zip(changes.next(key))?;
-        Some(self.transitions.entry(key.clone()).or_insert_with(|| Transition {
-            history: changes.history(live),
-            from: changes.live_version(live, live),
-            to: changes.next_version(next),
+        Some(self.transitions.entry(key.clone()).or_insert_with(|| {
+            Transition::new(
+                changes.history(live),
+                changes.live_version(live, live),
+                changes.next_version(next),
+                self.candidate,
+            )
         }))
     }
 
@@ -195,7 +216,7 @@ impl Planner<'_> {
 
     /// Whether the member of an unfinished release is deleted, goes back, or skips its steps.
     fn leaves_steps(&mut self, member: &Member) -> bool {
-        let goes_back = self.transition(&member.deployment).is_none_or(|one| one.goes_back());
+        let goes_back = self.transition(&member.deployment).is_none_or(|one| one.goes_back);
         let skips = self.candidate.canary.skips && self.changes.changes_version(&member.deployment);
         goes_back || skips || self.changes.returns_to_stable(member)
     }
@@ -240,7 +261,7 @@ impl Planner<'_> {
     }
 
     fn reject_aborted_version(&mut self, key: &Key) {
-        let transition = self.transition(key).filter(|one| !one.goes_back());
+        let transition = self.transition(key).filter(|one| !one.goes_back);
         let aborted_in =
             transition.and_then(|one| one.history.unpromoted(&one.to)?.aborted_in.clone());
         if let Some(commit) =
@@ -297,7 +318,7 @@ impl Planner<'_> {
         let Candidate { purpose, canary, .. } = self.candidate;
         let keeps_template = !self.changes.changes_template(key);
         let transition = self.transition(key)?;
-        let Transition { history, from, to } = &*transition;
+        let Transition { history, from, to, .. } = &*transition;
         let earlier = history.unpromoted(to).map(|attempt| attempt.plan.clone());
         let skips = match purpose {
             CommitPurpose::Change => canary.skips,
@@ -305,7 +326,7 @@ impl Planner<'_> {
             // It names a commit that ran, perhaps before the history began.
             CommitPurpose::Rollback => earlier.is_none(),
         };
-        if !skips && !transition.goes_back() {
+        if !skips && !transition.goes_back {
             return requested.or(earlier);
         }
         // A release restarts the pods for their configuration, so its revert must too.
@@ -349,8 +370,35 @@ impl Planner<'_> {
             );
             self.start.warnings.push(self.changes.problem(key, message));
         }
+        if let Some(why) = self.why_steps_may_surprise(key, stable) {
+            let command =
+                format!("mainstay canary promote {} -n {} --full", key.name, key.namespace);
+            let message = format!("{key} takes its steps, {why}: `{command}` skips them");
+            self.start.warnings.push(self.changes.problem(key, message));
+        }
         self.release.members.push(member);
         self.plans.push(plan);
+    }
+
+    fn why_steps_may_surprise(&self, key: &Key, stable: &Object) -> Option<&'static str> {
+        let Candidate { canary, reverts, .. } = self.candidate;
+        let Transition { history, to, .. } = self.transitions.get(key)?;
+        let ran_before = history.distance(to).is_some() || history.unpromoted(to).is_some();
+        if available(Some(stable)) == 0 {
+            Some("although its stable version has no available pod")
+        } else if canary.has_skip && !canary.skips {
+            Some("because not all commits that are applied together skip them")
+        } else if canary.insists
+            || canary.retries
+            || self.is_involuntary()
+            || !self.changes.changes_version(key)
+        {
+            None
+        } else {
+            (ran_before || !reverts.is_empty()).then_some(
+                "because this version was rolled back, or is not the previous stable one",
+            )
+        }
     }
 
     /// Gives the stable version copies of its ConfigMaps and Secrets.
@@ -381,13 +429,8 @@ impl Planner<'_> {
         if let Some(plan) = self.plans.iter().min_by_key(|plan| plan.risk()).cloned() {
             self.defer_deletions();
             self.set_steps(plan);
-        } else if self.candidate.canary.plan.is_some()
-            && !self.changes.written.is_empty()
-            && !self.candidate.is_head(self.view)
-        {
-            let message = format!(
-                "{TRAILER} has no effect: no running Deployment gets a version that was not stable before"
-            );
+        } else if let Some(why) = self.why_trailer_has_no_effect() {
+            let message = format!("{TRAILER} has no effect: {why}");
             self.start.warnings.push(Problem { message, ..Problem::default() });
         }
         for mut release in [self.release.clone(), self.restart.clone()] {
@@ -415,6 +458,24 @@ impl Planner<'_> {
             self.start.objects.extend(record.map(|(object, origin)| attached(object, origin)));
         }
         self.start
+    }
+
+    /// For a commit that starts no steps. One that changes nothing may be meant for another source.
+    fn why_trailer_has_no_effect(&self) -> Option<&'static str> {
+        let Self { view, candidate, .. } = self;
+        let has_steps = candidate.canary.plan.is_some();
+        if !(has_steps || candidate.canary.skips) || candidate.is_head(view) {
+            return None;
+        }
+        let is_running = |one: &Release| {
+            one.commit.source == candidate.spec.source && one.status.phase == Phase::Progressing
+        };
+        if self.transitions.is_empty() && canary::active(view).any(is_running) {
+            return Some(
+                "it does not change a running release; `mainstay canary promote --full` ends its steps",
+            );
+        }
+        (has_steps && !self.changes.written.is_empty()).then_some("the commit starts no release")
     }
 
     fn defer_deletions(&mut self) {
@@ -447,11 +508,25 @@ impl Planner<'_> {
     }
 }
 
-/// The ReplicaSet against which a new version is compared: the newest, if it has available pods.
+/// The ReplicaSet against which a new version is compared: the newest, if it has available pods
+/// or has had all of them. Its only pod may just be restarting.
 fn stable_set<'a>(view: &'a View, key: &Key) -> Option<&'a Object> {
     let newest = versions::newest(view, key).map(Object::key);
+    let live = view.object(key).filter(|live| versions::desired(live) > 0)?;
+    let mut conditions = live
+        .view::<Deployment>()?
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
+    let was_rolled_out = conditions
+        .any(|one| one.reason.as_deref() == Some("NewReplicaSetAvailable"))
+        || matches!(RolloutStage::of(view, live), RolloutStage::Switched(..));
     versions::replica_sets(view, key)
         .map(|(set, _)| set)
-        .filter(|set| available(Some(set)) > 0 && versions::retired_by(view, set.key()).is_none())
+        .filter(|set| {
+            available(Some(set)) > 0
+                || was_rolled_out && Some(set.key()) == newest && versions::size(set) > 0
+        })
+        .filter(|set| versions::retired_by(view, set.key()).is_none())
         .max_by_key(|set| (Some(set.key()) == newest, available(Some(set))))
 }

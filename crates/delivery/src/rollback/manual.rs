@@ -133,6 +133,7 @@ pub fn to_commit(
     };
     let (running, planned) = (repository.objects(parent)?, repository.objects(&revert.files)?);
     let mut warnings = preview::of_target(view, source, target, &commits);
+    warnings.extend(crate::canaries::unpromoted_in(view, source, target));
     warnings.extend(preview::adopted(view, source, &running, &planned));
     warnings.extend(preview::risks(view, &running, &planned));
     let ids: Vec<CommitId> = commits.iter().map(|commit| commit.id.clone()).collect();

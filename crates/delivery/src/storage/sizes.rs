@@ -2,22 +2,32 @@
 //! block the revert of everything that came with the growth.
 
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::PersistentVolumeClaim};
-use model::{Object, Problem, Quantity};
+use model::{GroupKind, Key, Object, Problem, Quantity};
 use serde_json::Value;
 use state::{DesiredObject, View};
 
-use crate::candidate::differs;
-
 const REQUEST: &str = "/spec/resources/requests/storage";
+
+/// The objects that every commit checks again, so that a warning stays until its file is corrected.
+pub(crate) fn with_warnings<'a>(view: &'a View, source: &'a str) -> impl Iterator<Item = &'a Key> {
+    let head = view.head_of(source).and_then(|head| view.commit_of(source, &head.commit));
+    let warnings = head.map_or(&[][..], |commit| &commit.status.warnings);
+    let kinds = [GroupKind::of::<PersistentVolumeClaim>(), GroupKind::of::<StatefulSet>()];
+    let origins =
+        kinds.into_iter().filter(|_| !warnings.is_empty()).flat_map(|kind| view.origins_of(&kind));
+    origins
+        .filter(move |(_, origin)| {
+            origin.source == source && warnings.iter().any(|one| one.file == origin.file)
+        })
+        .map(|(key, _)| key)
+}
 
 /// Raises the sizes of PVCs and PVC templates to those in the cluster, each with a warning.
 pub(crate) fn keep_grown(view: &View, wanted: &mut [DesiredObject]) -> Vec<Problem> {
     let mut warnings = Vec::new();
     for desired in wanted {
         let key = desired.object.key().clone();
-        if !(key.is::<PersistentVolumeClaim>() || key.is::<StatefulSet>())
-            || !differs(view, desired)
-        {
+        if !(key.is::<PersistentVolumeClaim>() || key.is::<StatefulSet>()) {
             continue;
         }
         let Some(live) = view.object(&key).filter(|live| !live.is_terminating()) else { continue };
@@ -31,7 +41,7 @@ pub(crate) fn keep_grown(view: &View, wanted: &mut [DesiredObject]) -> Vec<Probl
             let Ok(object) = Object::from_value(&value) else { continue };
             desired.object = object;
             let message = format!(
-                "{key} keeps its storage size of {}, because a PVC cannot shrink: set that size in the manifest",
+                "{key} keeps its storage size of {}, because a PVC cannot shrink: set that size in the manifest, from which a rebuilt cluster takes it",
                 size.as_str().unwrap_or_default()
             );
             warnings.push(Problem {

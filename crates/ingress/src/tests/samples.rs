@@ -87,6 +87,19 @@ async fn only_a_whole_response_with_a_good_status_succeeds() {
 }
 
 #[tokio::test]
+async fn redirect_and_slow_body_are_recorded() {
+    let (world, _client, _pod) = exchange("HTTP/1.1 302 Found\r\ncontent-length: 0\r\n\r\n").await;
+    assert_eq!(outcome(&world).await, [0; 3]);
+    assert_eq!(canary_traffic(&world).redirected, 1);
+
+    let (world, _client, mut pod) = exchange("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\no").await;
+    sleep(Duration::from_millis(100)).await;
+    pod.write_all(b"k").await.unwrap();
+    assert_eq!(outcome(&world).await, [0; 3]);
+    assert_eq!(canary_traffic(&world).duration.slower_than(64.0), 1);
+}
+
+#[tokio::test]
 async fn hanging_request_is_in_flight_until_its_client_cancels_it() {
     for response in ["", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok"] {
         let (world, mut client, _pod) = exchange(response).await;

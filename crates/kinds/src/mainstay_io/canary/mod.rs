@@ -10,7 +10,7 @@ use model::fnv1a;
 
 pub use self::{
     status::{CanaryAction, CanaryDecision, CanaryPhase, CanaryStatus, CanaryStep, CanaryStrategy},
-    traffic::{RequestOutcome, Split, Traffic, TrafficReport, Version},
+    traffic::{LatencyHistogram, RequestOutcome, Split, Traffic, TrafficReport, Version},
 };
 
 /// The name of the copy that replaces a ConfigMap or Secret for the pods of a stable ReplicaSet.

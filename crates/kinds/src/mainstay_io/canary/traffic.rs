@@ -84,6 +84,8 @@ pub enum RequestOutcome {
     Failed,
     /// The status is a client error.
     Rejected,
+    /// The status sends the client elsewhere.
+    Redirected,
     /// The client left before it had the whole response.
     Canceled,
 }
@@ -102,17 +104,20 @@ pub struct Traffic {
     /// Those that have no outcome yet. Unlike the other numbers, this one also decreases.
     #[serde(default)]
     pub in_flight: u64,
-    /// All of them, by the time until the response began: up to 1 ms, and then √2 times as long in
-    /// each bucket.
-    latency: [u64; BUCKETS],
+    /// Those that were redirected.
+    #[serde(default)]
+    pub redirected: u64,
+    /// All of them, by the time until the response began.
+    pub latency: LatencyHistogram,
+    /// Those that succeeded, by the time until the response ended.
+    #[serde(default)]
+    pub duration: LatencyHistogram,
 }
 
 impl Traffic {
     /// Counts a request whose response has begun, or that has ended without one.
     pub fn count(&mut self, took: Duration) {
-        let squared_ms = took.as_micros().saturating_pow(2) / 1_000_000;
-        let bucket = squared_ms.checked_ilog2().map_or(0, |log| log as usize + 1);
-        self.latency[bucket.min(BUCKETS - 1)] += 1;
+        self.latency.count(took);
     }
 
     /// Records the outcome of a request that is counted.
@@ -121,51 +126,64 @@ impl Traffic {
             RequestOutcome::Succeeded => {}
             RequestOutcome::Failed => self.errors += 1,
             RequestOutcome::Rejected => self.rejected += 1,
+            RequestOutcome::Redirected => self.redirected += 1,
             RequestOutcome::Canceled => self.canceled += 1,
         }
     }
 
     /// The increase since an earlier reading; `None` if the counting has started again.
     pub fn increase_since(&self, earlier: &Self) -> Option<Self> {
-        let mut latency = self.latency;
-        for (count, before) in latency.iter_mut().zip(earlier.latency) {
-            *count = count.checked_sub(before)?;
+        let mut increase = self.clone();
+        for (count, before) in increase.counters().zip(earlier.clone().counters()) {
+            *count = count.checked_sub(*before)?;
         }
-        Some(Self {
-            errors: self.errors.checked_sub(earlier.errors)?,
-            rejected: self.rejected.checked_sub(earlier.rejected)?,
-            canceled: self.canceled.checked_sub(earlier.canceled)?,
-            in_flight: self.in_flight,
-            latency,
-        })
+        Some(increase)
     }
 
     /// Adds other counts.
     pub fn add(&mut self, other: &Self) {
-        self.errors = self.errors.saturating_add(other.errors);
-        self.rejected = self.rejected.saturating_add(other.rejected);
-        self.canceled = self.canceled.saturating_add(other.canceled);
         self.in_flight = self.in_flight.saturating_add(other.in_flight);
-        self.latency
-            .iter_mut()
-            .zip(other.latency)
-            .for_each(|(sum, n)| *sum = sum.saturating_add(n));
+        for (sum, count) in self.counters().zip(other.clone().counters()) {
+            *sum = sum.saturating_add(*count);
+        }
     }
 
     /// The number of requests.
     pub fn requests(&self) -> u64 {
-        self.slower_than(0.0)
+        self.latency.slower_than(0.0)
+    }
+
+    /// The numbers that only increase.
+    fn counters(&mut self) -> impl Iterator<Item = &mut u64> {
+        let Self { errors, rejected, canceled, redirected, latency, duration, in_flight: _ } = self;
+        [errors, rejected, canceled, redirected]
+            .into_iter()
+            .chain(&mut latency.0)
+            .chain(&mut duration.0)
+    }
+}
+
+/// Requests by their time: up to 1 ms, and then √2 times as long in each bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LatencyHistogram([u64; BUCKETS]);
+
+impl LatencyHistogram {
+    /// Counts a request.
+    pub fn count(&mut self, took: Duration) {
+        let squared_ms = took.as_micros().saturating_pow(2) / 1_000_000;
+        let bucket = squared_ms.checked_ilog2().map_or(0, |log| log as usize + 1);
+        self.0[bucket.min(BUCKETS - 1)] += 1;
     }
 
     /// The number of requests in the buckets that end after this many milliseconds.
     pub fn slower_than(&self, ms: f64) -> u64 {
-        let slow = bounds().zip(self.latency).filter(|(bound, _)| *bound > ms);
+        let slow = bounds().zip(self.0).filter(|(bound, _)| *bound > ms);
         slow.fold(0, |sum, (_, count)| sum.saturating_add(count))
     }
 
-    /// An upper bound for the 90th percentile of the latency, in milliseconds.
+    /// An upper bound for the 90th percentile, in milliseconds.
     pub fn p90_ms(&self) -> Option<f64> {
-        let all = Some(self.requests()).filter(|all| *all > 0)?;
+        let all = Some(self.slower_than(0.0)).filter(|all| *all > 0)?;
         bounds().find(|bound| self.slower_than(*bound) <= all / 10)
     }
 }
