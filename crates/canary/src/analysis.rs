@@ -15,6 +15,7 @@ use crate::{
     observation::{check_names, job_of},
     query::Query,
     settings::Settings,
+    versions,
 };
 
 /// The probability that one test fails a version that is as good as the stable one.
@@ -99,17 +100,28 @@ pub fn of_release(view: &View, release: &Release) -> Verdict {
 /// The verdict on one member.
 pub fn of_member(view: &View, release: &Release, member: &Member) -> Verdict {
     let settings = view.object(&member.deployment).map(Settings::of).unwrap_or_default();
-    let counts = release
-        .observed
-        .traffic
-        .get(&member.name())
-        .filter(|both| both.iter().any(|one| one.requests() > 0));
-    let traffic = counts.map(|both| of_traffic(both, &settings));
+    let traffic = release.observed.traffic.get(&member.name()).and_then(|both| {
+        let has_evidence = both.iter().any(|one| completed(one) > 0);
+        Some(of_traffic(both, &settings))
+            .filter(|verdict| has_evidence || matches!(verdict, Verdict::Failed(_)))
+    });
+    // A canary that stands in for the stable version is not counted: an abort would leave no pod.
+    let stands_in =
+        release.status.weight > 0 && versions::available(view.object(&member.stable_key())) == 0;
+    let uncompared = || {
+        Verdict::Inconclusive("the stable version has no available pod, so the new one may get all traffic, which is not analyzed".to_owned())
+    };
+    let traffic = traffic.map(|verdict| {
+        if stands_in && !matches!(verdict, Verdict::Failed(_)) { uncompared() } else { verdict }
+    });
     let checks = check_names(&settings).map(|name| release.observed.verdict(member, &name));
     let job = settings.job.as_deref().map(|name| of_job(view, release, member, name));
     let nothing = || {
+        if stands_in {
+            return uncompared();
+        }
         Verdict::Inconclusive(
-            "the new version gets no requests through an Ingress or a Gateway, and has no check"
+            "the new version has completed no requests through an Ingress or a Gateway, and has no check"
                 .to_owned(),
         )
     };
@@ -152,10 +164,10 @@ pub fn of_traffic(both: &[Traffic; 2], settings: &Settings) -> Verdict {
     if matches!(outcomes, Verdict::Failed(_)) {
         return outcomes;
     }
-    if both.iter().any(|one| one.requests() < settings.min_requests) {
+    if both.iter().any(|one| completed(one) < settings.min_requests) {
         let count = settings.min_requests;
         return Verdict::Inconclusive(format!(
-            "waiting until each version has served {count} requests"
+            "waiting until each version has completed {count} requests"
         ));
     }
     let outcomes = outcomes
@@ -168,6 +180,14 @@ pub fn of_traffic(both: &[Traffic; 2], settings: &Settings) -> Verdict {
         ));
     }
     outcomes
+}
+
+/// The requests with a known result. A WebSocket or an endless stream says nothing by having begun.
+fn completed(traffic: &Traffic) -> u64 {
+    let Traffic { errors, rejected, redirected, duration, .. } = traffic;
+    [errors, rejected, redirected]
+        .into_iter()
+        .fold(duration.slower_than(0.0), |sum, count| sum.saturating_add(*count))
 }
 
 fn of_latency(

@@ -88,19 +88,24 @@ fn unfinished_requests_hold_a_step_unless_both_versions_stream() {
         let both = in_flight.map(|count| {
             let mut traffic = Traffic::default();
             (0..500).for_each(|_| traffic.count(Duration::ZERO));
+            (count..500).for_each(|_| traffic.duration.count(Duration::ZERO));
             traffic.in_flight = count;
             traffic
         });
         of_traffic(&both, &Settings::default())
     };
     assert!(matches!(verdict([1, 35]), Verdict::Pending(_)));
+    assert!(matches!(verdict([500, 500]), Verdict::Inconclusive(_)), "only endless streams");
     assert!(matches!(verdict([150, 165]), Verdict::Passed(_)));
 }
 
 #[test]
 fn missing_data_never_passes() {
     let mut both = <[Traffic; 2]>::default();
-    (0..399).for_each(|n| both[n % 2].count(Duration::ZERO));
+    (0..399).for_each(|n| {
+        both[n % 2].count(Duration::ZERO);
+        both[n % 2].duration.count(Duration::ZERO);
+    });
     assert!(matches!(of_traffic(&both, &Settings::default()), Verdict::Inconclusive(_)));
     let query: Query = "x <= 1".parse().unwrap();
     let verdict = |values: &[f64]| Verdict::of_values(&query, values);

@@ -4,9 +4,9 @@ use std::fmt;
 
 use kinds::{BlockedRollback, CommitStatus};
 use model::{CommitId, CommitName, Key};
-use state::{Command, MAIN_SOURCE, View};
+use state::{Command, View};
 
-use crate::{data_use, failure, fault, fault::Fault, health, stopped};
+use crate::{data_use, failure, fault, fault::Fault, health, source_option, stopped};
 
 /// Maximum number of commits that a suggested command names.
 const COMMITS_MAX: usize = 10;
@@ -36,11 +36,6 @@ impl fmt::Display for Obstacle {
             _ => write!(f, "; revert the {} commits at fault with Git", self.git_revert.len()),
         }
     }
-}
-
-/// The option with which a command names a source.
-pub(crate) fn source_option(source: &str) -> String {
-    if source == MAIN_SOURCE { String::new() } else { format!(" --source {source}") }
 }
 
 /// The commands that record why the rollback of `bad` needs a person. The commit stays applied.

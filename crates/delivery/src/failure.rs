@@ -366,7 +366,7 @@ pub(crate) fn message(bad: &CommitName, status: &CommitStatus) -> Option<String>
         (RevertState::Held, Some(by)) => format!(
             "rolled back by {by}, which was not pushed ({why}): push it with `mainstay rollback{}`, \
              revert {}, or push a fix",
-            crate::blocked::source_option(&bad.source),
+            crate::source_option(&bad.source),
             bad.id.short()
         ),
         (RevertState::Overtaken, Some(by)) => format!("replaced by {by}"),

@@ -89,3 +89,8 @@ use model::{CommitName, Key};
 fn key_of(name: &CommitName) -> Key {
     Key::of::<Commit>("", &name.to_string())
 }
+
+/// The option with which a command names a source.
+fn source_option(source: &str) -> String {
+    if source == state::MAIN_SOURCE { String::new() } else { format!(" --source {source}") }
+}

@@ -5,7 +5,7 @@ use kinds::{CommitRollout, CommitStatus, HookPhase};
 use model::{CommitName, Key};
 use state::View;
 
-use crate::{blocked::source_option, health};
+use crate::{health, source_option};
 
 /// The command that applies a failed commit, if it is a revert and one of `failed` is such a hook.
 pub(crate) fn advice<'a>(

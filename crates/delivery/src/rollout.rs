@@ -7,12 +7,13 @@
 
 use std::collections::BTreeSet;
 
+use canary::Release;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kinds::{Commit, CommitPurpose, CommitStatus, RevertState, RolloutState};
-use model::{CommitId, Key};
+use model::{CommitId, CommitName, Key};
 use state::{DesiredObject, Origin, View};
 
-use crate::{health, stopped, template};
+use crate::{health, revert_hooks, stopped, template};
 
 /// Maximum number of commits that an object lists; older ones are not reverted with it.
 const COMMITS_MAX: usize = 16;
@@ -123,7 +124,11 @@ pub(crate) fn membership(view: &View, source: &str, key: &Key) -> Option<Members
     let configuration = view.object(key).map(template::configuration).unwrap_or_default();
     let lists: Vec<_> = own.into_iter().chain(configuration.iter().filter_map(active)).collect();
     let Some((_, newest)) = lists.iter().max_by_key(|(admitted_at, _)| *admitted_at) else {
-        return of_retry(view, source, key);
+        return resumed_by(view, source, key).map(|owner| Membership {
+            owner: owner.clone(),
+            commits: [owner.clone()].into(),
+            is_by_configuration: false,
+        });
     };
     let unreleased =
         configuration.iter().chain([key]).flat_map(|one| since_stable(view, source, key, one));
@@ -161,14 +166,21 @@ fn last_promotion(view: &View, source: &str, key: &Key) -> Option<i64> {
     promoted.filter_map(|status| status.timings.admitted_at).max()
 }
 
-/// A Deployment belongs to the commit that retries its release, although that has not changed it.
-fn of_retry(view: &View, source: &str, key: &Key) -> Option<Membership> {
-    let commit = &canary::of_deployment(view, key)?.0.commit;
-    (commit.source == source && is_open(&view.commit(commit)?.status)).then(|| Membership {
-        owner: commit.id.clone(),
-        commits: [commit.id.clone()].into(),
-        is_by_configuration: false,
-    })
+/// The open rollout that continues a failed one without changing its workload: the retry of a
+/// release, or the rollback that skips a hook.
+fn resumed_by<'a>(view: &'a View, source: &str, key: &Key) -> Option<&'a CommitId> {
+    if let Some((Release { commit, .. }, _)) = canary::of_deployment(view, key)
+        && commit.source == source
+        && is_open(&view.commit(commit)?.status)
+    {
+        return Some(&commit.id);
+    }
+    let head = &view.head_of(source)?.commit;
+    let status = &view.commit_of(source, head)?.status;
+    let failed = CommitName::new(source, view.origin_in(source, key)?.rollouts.last()?);
+    let skips_hook = status.rollout.as_ref()?.purpose == CommitPurpose::Rollback
+        && revert_hooks::is_advised(&failed, &view.commit(&failed)?.status);
+    (skips_hook && is_open(status) && !status.is_earlier_fault(key)).then_some(head)
 }
 
 /// For a Deployment in a release: the superseded commits that changed an object since its stable

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hyper::{
-    HeaderMap, Response,
+    HeaderMap, Response, StatusCode,
     header::{CONTENT_TYPE, HeaderValue},
 };
 use ingress_core::{RequestOutcome, Route};
@@ -18,6 +18,8 @@ pub(super) struct RequestSample {
     began: Instant,
     /// Whether its latency is counted.
     is_counted: bool,
+    /// Whether another protocol takes over, whose end the proxy cannot judge.
+    is_upgraded: bool,
     /// The outcome if the response ends now.
     outcome: RequestOutcome,
     /// Whether the status is still to come, in the trailers.
@@ -28,7 +30,15 @@ impl RequestSample {
     pub(super) fn start(counts: Arc<Counts>, route: Arc<Route>, began: Instant) -> Self {
         counts.update_version(&route, |traffic| traffic.in_flight += 1);
         let outcome = RequestOutcome::Canceled;
-        Self { counts, route, began, is_counted: false, outcome, awaits_grpc_status: false }
+        Self {
+            counts,
+            route,
+            began,
+            is_counted: false,
+            is_upgraded: false,
+            outcome,
+            awaits_grpc_status: false,
+        }
     }
 
     /// Counts the request, and keeps the sample if the outcome depends on the body.
@@ -44,6 +54,7 @@ impl RequestSample {
             return None;
         }
         self.is_counted = true;
+        self.is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         self.counts.update_version(&self.route, |traffic| traffic.count(self.began.elapsed()));
         self.awaits_grpc_status = response.headers().get(CONTENT_TYPE).is_some_and(is_grpc);
         Some(self)
@@ -71,7 +82,7 @@ impl Drop for RequestSample {
             if !self.is_counted {
                 traffic.count(took);
             }
-            if self.outcome == RequestOutcome::Succeeded {
+            if self.outcome == RequestOutcome::Succeeded && !self.is_upgraded {
                 traffic.duration.count(took);
             }
             traffic.record(self.outcome);

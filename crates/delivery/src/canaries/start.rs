@@ -247,7 +247,7 @@ impl Planner<'_> {
 
     fn replace_promoted(&mut self, member: &Member, ended: &mut Release) {
         let (view, key) = (self.view, &member.deployment);
-        if !self.changes.returns_to_stable(member) {
+        if self.candidate.canary.insists || !self.changes.returns_to_stable(member) {
             return self.consider(key, self.needs_restart(member));
         }
         self.transition(key);

@@ -52,7 +52,7 @@ pub(super) fn of_target(
             "this only reverts operational writes, such as scaling or a restart".to_owned();
         if let Some(earlier) = before_last_change(view, source, target) {
             let earlier = earlier.short();
-            let option = crate::blocked::source_option(source);
+            let option = crate::source_option(source);
             message +=
                 &format!("; `mainstay rollback {earlier}{option}` also reverts the last change");
         }

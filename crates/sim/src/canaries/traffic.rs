@@ -109,6 +109,8 @@ fn count_round(world: &World, view: &View, error_percent: usize, counts: &mut Tr
                 || lost.iter().any(|one| split.contains(one) == is_canary)
             {
                 traffic.record(RequestOutcome::Failed);
+            } else {
+                traffic.duration.count(Duration::ZERO);
             }
         }
     }
