@@ -48,7 +48,7 @@ pub(crate) fn run() -> Result<()> {
             w.host(2).into();
         w.push(
             &[("web.json", &web.to_string())],
-            "Change web\n\nDeploy-Canary: 10%:1h\nOn-Failure: ignore",
+            "Change web\n\nDeploy-Canary: 10%:1h\nOn-Failure: ignore\nRetry-Failed: yes",
         )
     };
     let rate =

@@ -198,6 +198,11 @@ impl Review<'_> {
         if let Some(claim) = claims.iter().flatten().next() {
             return Err(format!("{key} would be scaled down, which deletes {claim}"));
         }
+        if now.value()["spec"]["volumeClaimTemplates"]
+            != next.value()["spec"]["volumeClaimTemplates"]
+        {
+            return Err(format!("{key} has grown its PVCs, which cannot shrink again"));
+        }
         if self.is_unfinished(key) {
             return self.check_data(now, next);
         }
